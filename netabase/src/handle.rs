@@ -42,6 +42,7 @@ mod stream;
 mod trash;
 mod typed;
 mod undo;
+mod undo_step;
 mod watch;
 mod write;
 
@@ -131,6 +132,7 @@ pub use self::status::{
 };
 pub use self::stream::Records;
 pub use self::undo::RemovedRecord;
+pub use self::undo_step::UndoStep;
 pub use self::watch::{Changes, Watch};
 #[cfg(feature = "paxos")]
 pub use self::{
@@ -195,7 +197,9 @@ use crate::schema::Schema;
 /// | change or remove a record | [`update_record`](Self::update_record), [`remove_record`](Self::remove_record) |
 /// | write many records | [`put_records`](Self::put_records), [`create_records`](Self::create_records), [`update_records`](Self::update_records), [`remove_records`](Self::remove_records) |
 /// | edit [`Eventual`](crate::Eventual) records | [`open_text`](Self::open_text), [`save_changes`](Self::save_changes), [`import_records`](Self::import_records) |
-/// | remove one of those, with an undo | [`take_record`](Self::take_record), [`restore_record`](Self::restore_record) |
+/// | give one of those another key | [`move_record`](Self::move_record) |
+/// | bring a removed one back | [`trash`](Self::trash), [`restore_from_trash`](Self::restore_from_trash), [`take_record`](Self::take_record), [`restore_record`](Self::restore_record) |
+/// | undo a user's click, except on a client without a copy | [`undo_step`](Self::undo_step) |
 /// | follow changes | [`watch`](Self::watch), [`live`](Self::live) |
 /// | work without the Rust types | `json` and `inspector`, with the cargo features `json` and `tools` |
 /// | observe and stop the handle | [`status`](Self::status), [`events`](Self::events), [`failure`](Self::failure), [`sync_progress`](Self::sync_progress), [`peer_id`](Self::peer_id), [`shutdown`](Self::shutdown) |

@@ -254,7 +254,7 @@ pub use crate::{
     handle::{
         Answer, Change, Changes, ContentHash, Cursor, Events, Live, MemberStatus, MemoryPart, MemoryStatus,
         MigrationState, MigrationStatus, Netabase, PeerStatus, RecordStatus, Records, RefusedWrite, RemovedRecord,
-        Status, TextEditor, TextEvent, Watch,
+        Status, TextEditor, TextEvent, UndoStep, Watch,
     },
     network::{AddressError, DialFailure, Identity, PeerConnection, Refused, Route},
 };

@@ -126,6 +126,27 @@ export async function theTrashListsAndRestoresRemovedRecords(db) {
     await db.removeAll("post", both);
 }
 
+export async function anUndoTakesBackOnlyItsStep(db, { offline }) {
+    const first = post(74, { body: "tea" });
+    await db.putAll("post", [first, post(75)]);
+    const step = db.undoStep();
+    await fails(() => step.put("task", task(74)), /^InvalidCall.*without a step/);
+
+    if (offline) {
+        await step.update("post", 74, { title: "new", likes: { add: 1 }, body: { replace: "tea", with: "rum" } });
+        await step.move("post", 75, { id: 76 });
+        await step.put("post", post(77));
+        await db.update("post", 74, { likes: { add: 2 } });
+        await step.removeAll("post", { equals: 74 });
+        equal([await step.undo(), await step.undo()], [true, false]);
+        equal(await db.query("post", { from: 74, through: 77 }), [{ ...first, likes: 2 }, post(75)]);
+    } else {
+        await fails(() => step.remove("post", 74), /^InvalidCall.*a copy/);
+        equal(await step.undo(), false);
+    }
+    await db.removeAll("post", { from: 74, through: 77 });
+}
+
 export async function separateChangesFromOneReadAllCount(db) {
     await db.put("post", post(12));
     const read = await db.get("post", 12);

@@ -287,6 +287,15 @@ export interface RemovedRecord<N extends Name = Name> {
     readonly removedAt: number | null;
 }
 
+/** The writes of one click, which `undo` takes back together. They need a copy, and an eventually consistent type. */
+export interface UndoStep extends Pick<Database, "put" | "create" | "update" | "saveChanges" | "move" | "remove" | "removeAll" | "restoreFromTrash"> {
+    /**
+     * Withdraws these writes, and keeps the changes of others, also those that arrive later. Returns whether that has changed a record.
+     * It returns `false` for a second call, and if another tab has taken over the database since the writes.
+     */
+    undo(): Promise<boolean>;
+}
+
 /**
  * The calls of one database for one record type take effect in their order, also without `await`.
  *
@@ -413,6 +422,16 @@ export interface Database {
         type: N,
         query?: Query<N, I>,
     ): Promise<Array<RemovedRecord<N> & { readonly removedAt: number }>>;
+    /**
+     * Returns a new step for an undo button.
+     *
+     * ```js
+     * const step = db.undoStep();
+     * await step.update("post", 7, { title: "Plan" });
+     * await step.undo();
+     * ```
+     */
+    undoStep(): UndoStep;
     /** Restores the record with this key from the trash. Returns whether that had one. */
     restoreFromTrash<N extends Name>(type: N, key: Input<Records[N]["key"]>): Promise<boolean>;
     query<N extends Name, I extends keyof Indexes<N> = never>(

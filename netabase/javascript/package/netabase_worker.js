@@ -256,6 +256,7 @@ class Session {
             case "restoreFromTrash":
             case "move":
             case "importAll":
+            case "undo":
                 return this.#write(method, values, values[0]);
             case "scopes":
             case "synced":

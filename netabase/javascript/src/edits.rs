@@ -27,13 +27,19 @@ impl Connection {
             restore_digits(&mut before, &stored);
             restore_digits(&mut after, &stored);
         }
-        self.once(&operation)?.save_changes(&record_type, &before, &after).await.map(drop).map_err(coded)
+        self.once(&operation, &record_type)?.save_changes(&record_type, &before, &after).await.map(drop).map_err(coded)
     }
 
     /// Gives a record the key that a patch sets. Returns whether the record exists.
     #[wasm_bindgen(js_name = "move")]
-    pub async fn move_record(&self, record_type: String, key: JsValue, patch: JsValue) -> Result<bool, JsError> {
-        let moved = self.records.move_record(&record_type, &json(&key)?, &json(&patch)?).await;
+    pub async fn move_record(
+        &self,
+        record_type: String,
+        key: JsValue,
+        patch: JsValue,
+        step: Option<String>,
+    ) -> Result<bool, JsError> {
+        let moved = self.in_step(step, &record_type)?.move_record(&record_type, &json(&key)?, &json(&patch)?).await;
         Ok(moved.map_err(coded)?.is_some())
     }
 
@@ -52,8 +58,18 @@ impl Connection {
 
     /// Restores a record from there. Returns whether the trash had it.
     #[wasm_bindgen(js_name = restoreFromTrash)]
-    pub async fn restore_from_trash(&self, record_type: String, key: JsValue) -> Result<bool, JsError> {
-        Ok(self.records.restore_from_trash(&record_type, &json(&key)?).await.map_err(coded)?.is_some())
+    pub async fn restore_from_trash(
+        &self,
+        record_type: String,
+        key: JsValue,
+        step: Option<String>,
+    ) -> Result<bool, JsError> {
+        Ok(self
+            .in_step(step, &record_type)?
+            .restore_from_trash(&record_type, &json(&key)?)
+            .await
+            .map_err(coded)?
+            .is_some())
     }
 
     /// Brings back a record that has come with a token.

@@ -16,6 +16,7 @@ mod failure;
 mod open;
 mod streams;
 mod texts;
+mod undo_steps;
 mod values;
 
 use std::cell::Cell;
@@ -34,6 +35,7 @@ pub use {wasm_bindgen, wasm_bindgen_futures};
 use crate::failure::{coded, invalid, of_watch};
 pub use crate::open::Settings;
 pub use crate::streams::{Changes, LiveList, ScopeEvents};
+use crate::undo_steps::UndoSteps;
 use crate::values::{from_js, has_large_numbers, json, restore_digits, to_js};
 
 /// Exports the functions that the npm package needs, for this schema.
@@ -114,6 +116,7 @@ pub struct Connection {
     events: Box<dyn Fn() -> Events>,
     /// When the invite expires, in milliseconds since 1970. `None` unless it is a shared one.
     shared_until_ms: Cell<Option<f64>>,
+    undo_steps: UndoSteps,
 }
 
 #[wasm_bindgen]
@@ -129,7 +132,7 @@ impl Connection {
         if let Some(stored) = self.stored_digits(&record_type, &record).await? {
             restore_digits(&mut record, &stored);
         }
-        self.once(&operation)?.put_record(&record_type, &record).await.map(drop).map_err(coded)
+        self.once(&operation, &record_type)?.put_record(&record_type, &record).await.map(drop).map_err(coded)
     }
 
     /// Stores many records.
@@ -162,7 +165,7 @@ impl Connection {
             restore_digits(&mut patch, &stored);
         }
 
-        let updated = self.once(&operation)?.update_record(&record_type, &key, &patch).await;
+        let updated = self.once(&operation, &record_type)?.update_record(&record_type, &key, &patch).await;
         Ok(updated.map_err(coded)?.is_some())
     }
 
@@ -198,14 +201,19 @@ impl Connection {
     pub async fn insert(&self, operation: JsValue, record_type: String, record: JsValue) -> Result<JsValue, JsError> {
         let record = json(&record)?;
         let stored = self.records.as_stored(&record_type, &record).await.map_err(coded)?;
-        self.once(&operation)?.insert_record(&record_type, &record).await.map_err(coded)?;
+        self.once(&operation, &record_type)?.insert_record(&record_type, &record).await.map_err(coded)?;
         to_js(&stored)
     }
 
     /// Removes the records that a query selects. Returns their number.
     #[wasm_bindgen(js_name = removeAll)]
-    pub async fn remove_all(&self, record_type: String, query: JsValue) -> Result<JsValue, JsError> {
-        to_js(&self.records.remove_records(&record_type, &from_js(&query)?).await.map_err(coded)?)
+    pub async fn remove_all(
+        &self,
+        record_type: String,
+        query: JsValue,
+        step: Option<String>,
+    ) -> Result<JsValue, JsError> {
+        to_js(&self.in_step(step, &record_type)?.remove_records(&record_type, &from_js(&query)?).await.map_err(coded)?)
     }
 
     /// Returns the number of records that a query selects.
@@ -238,7 +246,12 @@ impl Connection {
 
     /// Removes a record. Returns whether it existed.
     pub async fn remove(&self, operation: JsValue, record_type: String, key: JsValue) -> Result<bool, JsError> {
-        Ok(self.once(&operation)?.remove_record(&record_type, &from_js(&key)?).await.map_err(coded)?.existed())
+        Ok(self
+            .once(&operation, &record_type)?
+            .remove_record(&record_type, &from_js(&key)?)
+            .await
+            .map_err(coded)?
+            .existed())
     }
 
     /// Returns the records that a query selects.
@@ -356,11 +369,11 @@ impl Connection {
     }
 
     /// Returns the records for a write that counts once, although another connection may repeat it.
-    fn once(&self, operation: &JsValue) -> Result<JsonRecords, JsError> {
-        let Operation { tab, number } = from_js(operation)?;
+    fn once(&self, operation: &JsValue, record_type: &str) -> Result<JsonRecords, JsError> {
+        let Operation { tab, number, step } = from_js(operation)?;
         let tab = u128::from_str_radix(&tab.replace('-', ""), 16)?;
         // Random numbers of 128 bits stay far apart.
-        Ok(self.records.numbered_request_id(tab.wrapping_add(number.into()).to_be_bytes()))
+        Ok(self.in_step(step, record_type)?.numbered_request_id(tab.wrapping_add(number.into()).to_be_bytes()))
     }
 }
 
@@ -376,4 +389,6 @@ struct Operation {
     tab: String,
     /// Grows with each write of the tab.
     number: u64,
+    /// The name of its undo step.
+    step: Option<String>,
 }

@@ -7,6 +7,7 @@ use netabase::{Invite, Keypair, Netabase, Schema};
 use wasm_bindgen::JsError;
 
 use crate::failure::{coded, invalid};
+use crate::undo_steps::UndoSteps;
 use crate::{Connection, shared_until_ms};
 
 /// Where a connection keeps its copy.
@@ -107,6 +108,11 @@ impl Connection {
         }
 
         let db = connect.await.map_err(coded)?;
-        Ok(Connection { records: db.json().map_err(coded)?, events: Box::new(move || db.events()), shared_until_ms })
+        Ok(Connection {
+            records: db.json().map_err(coded)?,
+            events: Box::new(move || db.events()),
+            shared_until_ms,
+            undo_steps: UndoSteps::default(),
+        })
     }
 }

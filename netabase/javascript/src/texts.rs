@@ -2,7 +2,7 @@
 
 use netabase::TextEdit;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 use wasm_bindgen::prelude::*;
 
 use crate::Connection;
@@ -38,7 +38,7 @@ impl Connection {
     }
 
     /// Makes the edits that lead from the first text to the second one in a field, if the record exists. With the `characters` of
-    /// the first text, it returns those of the second one.
+    /// the first text, it returns those of the second one, and the deleted text.
     #[wasm_bindgen(js_name = editText)]
     pub async fn edit_text(
         &self,
@@ -48,19 +48,20 @@ impl Connection {
         field: String,
         texts: JsValue,
         save: JsValue,
-    ) -> Result<Option<String>, JsError> {
-        let records = self.once(&operation)?;
+    ) -> Result<JsValue, JsError> {
+        let records = self.once(&operation, &record_type)?;
         let key = json(&key)?;
         let [before, after] = from_js::<[String; 2]>(&texts)?;
-        let Save { edits, characters, is_retry } = from_js(&save)?;
+        let Save { edits, returning, characters, is_retry } = from_js(&save)?;
         if let Some(characters) = characters {
             let edits = in_bytes(&before, edits);
-            let saved = records.save_open_text(&record_type, &key, &field, &characters, &edits, is_retry).await;
-            return saved.map(Some).map_err(coded);
+            let saved =
+                records.save_open_text(&record_type, &key, &field, &characters, (edits, returning), is_retry).await;
+            return to_js(&saved.map_err(coded)?);
         }
 
         // The field is a `String`.
-        records.update_record(&record_type, &key, &json!({ field: after })).await.map(|_| None).map_err(coded)
+        records.update_record(&record_type, &key, &json!({ field: after })).await.map(|_| JsValue::NULL).map_err(coded)
     }
 }
 
@@ -77,6 +78,7 @@ struct Read {
 #[serde(rename_all = "camelCase")]
 struct Save {
     edits: Vec<Edit>,
+    returning: Vec<Value>,
     /// `None` for a `String`.
     characters: Option<String>,
     is_retry: bool,

@@ -184,7 +184,7 @@ impl TextEditor {
     }
 
     /// Reverts the last edit of this editor, and returns the resulting edits of the text. Those of others stay. It reaches 500 steps back.
-    /// Deleted text returns as new text, so what someone else has typed into it offline ends up next to it.
+    /// If someone else has deleted the same text, also offline, a later event removes it again.
     ///
     /// # Errors
     /// [`Error::ShutDown`] if the database has stopped.

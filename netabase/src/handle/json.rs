@@ -35,6 +35,7 @@ use super::backend::{Backend, RecordSource};
 use super::origin::Origin;
 use crate::command::{Fingerprint, WriteRequest};
 use crate::error::{Error, Result};
+use crate::eventual::UndoLog;
 use crate::read::StoredType;
 use crate::schema::{
     self, Catalog, Descriptor, EXPIRY, KeyForm, RecordDescriptor, RecordId, RecordVtable, Schema, ValueVersion,
@@ -127,6 +128,7 @@ pub struct JsonRecords {
     request: Option<WriteRequest>,
     /// Becomes a part of `request` with the call.
     fingerprint: Option<Fingerprint>,
+    undo_log: Option<UndoLog>,
 }
 
 /// A record type of the schema.
@@ -171,7 +173,7 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// [`Error::Codec`] if the schema cannot be used.
     pub fn json(&self) -> Result<JsonRecords> {
-        Ok(JsonRecords::new(self.origin.0.clone(), Catalog::of::<S>()?))
+        Ok(JsonRecords::new(self.origin.running.clone(), Catalog::of::<S>()?))
     }
 }
 
@@ -218,7 +220,7 @@ impl JsonRecords {
     #[must_use]
     pub fn stale(&self) -> JsonRecords {
         match self.backend.stale() {
-            Some(origin) => JsonRecords { backend: origin.0, ..self.clone() },
+            Some(origin) => JsonRecords { backend: origin.running, ..self.clone() },
             None => self.clone(),
         }
     }
@@ -305,12 +307,13 @@ impl JsonRecords {
             ignores_unknown_fields: false,
             request: None,
             fingerprint: None,
+            undo_log: None,
         }
     }
 
     /// Returns the running node or client, which `call` needs. Each public write or watch checks this first.
     fn origin(&self, call: &'static str) -> Result<Origin> {
-        Arc::clone(&self.backend).running(call)
+        Ok(Origin { undo_log: self.undo_log.clone(), ..Arc::clone(&self.backend).running(call)? })
     }
 
     fn source(&self, record_type: RecordType<'_>) -> &dyn RecordSource {

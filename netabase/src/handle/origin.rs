@@ -10,25 +10,33 @@ use super::backend::{Backend, Running};
 use super::status::Status;
 use crate::cluster::Window;
 use crate::error::{HandleKind, Result};
-use crate::eventual::{ExchangedRecords, stuck_records};
+use crate::eventual::{ExchangedRecords, UndoLog, stuck_records};
 use crate::read::StoredType;
 use crate::schema::RecordId;
 
 /// The node or the client connection behind a handle, which runs as long as a clone exists. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(crate) struct Origin(pub(crate) Arc<dyn Running>);
+pub(crate) struct Origin {
+    pub(crate) running: Arc<dyn Running>,
+    /// Gets the writes to eventually consistent records, in an `UndoStep`.
+    pub(super) undo_log: Option<UndoLog>,
+}
 
 impl Deref for Origin {
     type Target = dyn Running;
 
     fn deref(&self) -> &Self::Target {
-        &*self.0
+        &*self.running
     }
 }
 
 impl Origin {
+    pub(super) fn new(running: Arc<dyn Running>) -> Self {
+        Origin { running, undo_log: None }
+    }
+
     pub(crate) fn backend(&self) -> &dyn Backend {
-        &*self.0
+        &*self.running
     }
 
     /// Returns an origin whose reads need no majority.
@@ -58,7 +66,7 @@ impl Origin {
 
     /// Returns the status of the backend, with the state of each record type in its eventually consistent copy.
     pub(super) async fn status(&self) -> Result<Status> {
-        let mut status = self.0.status().await?;
+        let mut status = self.running.status().await?;
         // The disk of a failed node may be unreadable.
         let Some(copy) = self.exchanged("status").ok().filter(|_| status.failure.is_none()) else { return Ok(status) };
 

@@ -3,11 +3,13 @@
 use std::ops::Bound;
 use std::time::{Duration, UNIX_EPOCH};
 
+use bytes::Bytes;
+
 use super::origin::Origin;
 use super::undo::{Token, restore};
 use super::{Answer, Netabase, Receipt, RemovedRecord};
 use crate::error::{Error, Result};
-use crate::eventual::{TrashQuery, TrashedRecord};
+use crate::eventual::{Rights, TrashPage, TrashQuery, TrashedRecord};
 use crate::read::StoredType;
 use crate::schema::{Eventual, IntoKey, Key, Plan, Query, QueryInternal as _, RecordOf, Schema};
 
@@ -83,13 +85,39 @@ impl Trash {
     }
 
     pub(super) async fn restore(self, key: Vec<u8>) -> Result<Option<Receipt>> {
-        let key = Bound::Included(key);
-        let plan = Plan { lower: key.clone(), upper: key, ..Plan::all(self.record_type.id) };
-        let Some(removed) = self.list("restore_from_trash", plan, |_| Ok(())).await?.pop() else { return Ok(None) };
+        let Some(removed) = self.list("restore_from_trash", self.plan_of(key), |_| Ok(())).await?.pop() else {
+            return Ok(None);
+        };
         restore(self.origin, self.record_type, true, removed.token).await.map(Some)
     }
 
+    pub(super) fn plan_of(&self, key: Vec<u8>) -> Plan {
+        let key = Bound::Included(key);
+        Plan { lower: key.clone(), upper: key, ..Plan::all(self.record_type.id) }
+    }
+
     async fn read(&self, call: &'static str, plan: Plan) -> Result<Vec<TrashedRecord>> {
+        let mut records = Vec::new();
+        let mut after = None;
+        loop {
+            let page = self.page(call, None, plan.clone(), after).await?;
+            records.extend(page.records);
+            after = page.next;
+            if after.is_none() {
+                records.sort_by_key(|record| std::cmp::Reverse(record.removed_ms));
+                return Ok(records);
+            }
+        }
+    }
+
+    /// Returns the next records in the order of their keys.
+    pub(super) async fn page(
+        &self,
+        call: &'static str,
+        rights: Rights,
+        plan: Plan,
+        after: Option<Bytes>,
+    ) -> Result<TrashPage> {
         let vtable = self.record_type.vtable;
         if !self.has_merged_fields {
             let reason = format!(
@@ -102,20 +130,10 @@ impl Trash {
         let has_order = plan.order.is_some() || !plan.then_by.is_empty() || plan.reverse;
         if has_order || plan.after.is_some() || plan.offset > 0 || plan.limit.is_some() {
             let reason =
-                "the last removal comes first: remove the order, the start, the offset and the limit".to_owned();
+                "the trash has its own order: remove the order, the start, the offset and the limit".to_owned();
             return Err(Error::InvalidCall { call, reason });
         }
 
-        let mut query = TrashQuery { plan, after: None, version: vtable.version };
-        let mut records = Vec::new();
-        loop {
-            let page = self.origin.trash_page(query.clone(), vtable).await?;
-            records.extend(page.records);
-            query.after = page.next;
-            if query.after.is_none() {
-                records.sort_by_key(|record| std::cmp::Reverse(record.removed_ms));
-                return Ok(records);
-            }
-        }
+        self.origin.trash_page(rights, TrashQuery { plan, after, version: vtable.version }, vtable).await
     }
 }

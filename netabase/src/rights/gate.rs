@@ -16,7 +16,7 @@ use crate::command::{Applied, Outcome, Write, WriteRequest};
 use crate::error::{Error, Result};
 use crate::event::{Hub, Start, Watcher};
 use crate::eventual::{
-    Basis, DeviceUser, EventualRecords, RecordFacts, RecordVersion, TextField, TextOutcome, TextRead, TextSave,
+    Author, Basis, DeviceUser, EventualRecords, RecordFacts, RecordVersion, TextField, TextOutcome, TextRead, TextSave,
     TrashPage, TrashQuery, serve_device,
 };
 use crate::network::ClusterId;
@@ -160,7 +160,8 @@ impl Gate {
         vtable: &RecordVtable,
         keys: Vec<Bytes>,
     ) -> Result<Applied> {
-        self.records()?.remove_selected(access.rights(), plan, *vtable, keys).await
+        let author = Author { rights: access.rights(), ..Author::default() };
+        self.records()?.remove_selected(author, plan, *vtable, keys).await
     }
 
     pub(crate) async fn serve_device(&self, user: &impl DeviceUser, request: &[u8]) -> Result<Option<Bytes>> {

@@ -27,7 +27,7 @@ impl Access {
         catch_up: impl Future<Output = bool>,
     ) -> Result<Outcome> {
         let request = request.map(|request| self.user().map_or(request, |user| of_user(request, user)));
-        let author = Author { rights: self.rights(), older_version };
+        let author = Author { rights: self.rights(), older_version, undo_log: None };
         let commit = || records.write(author.clone(), request, basis.clone(), write.clone());
         let outcome = commit().await?;
 

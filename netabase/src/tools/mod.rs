@@ -94,7 +94,7 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// [`Error::Codec`] if the schema cannot be used.
     pub fn inspector(&self) -> Result<Inspector> {
-        Ok(Inspector::new(self.origin.0.clone(), Catalog::of::<S>()?))
+        Ok(Inspector::new(self.origin.running.clone(), Catalog::of::<S>()?))
     }
 }
 
@@ -123,7 +123,7 @@ impl Inspector {
         client.shut_down().await;
         let catalog = Catalog::described(description.descriptor, &description.eventual);
         let client = connect(invite, catalog.clone(), timeout).await?;
-        Ok(Inspector::new(Origin::from(client).0, catalog))
+        Ok(Inspector::new(Origin::from(client).running, catalog))
     }
 
     /// Opens the directory of a stopped node. Changes no file in it. The node cannot start until the inspector is dropped.

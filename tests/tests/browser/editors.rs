@@ -74,7 +74,11 @@ impl Editor {
 
         let edit = |(range, text): &(Range<usize>, &str)| TextEdit { range: range.clone(), text: (*text).to_owned() };
         let edits = Vec::from_iter(edits.iter().map(edit));
-        records.save_open_text("post", &json!(1), "body", &characters, &edits, false).await.map(drop).map_err(failed)
+        records
+            .save_open_text("post", &json!(1), "body", &characters, (edits, Vec::new()), false)
+            .await
+            .map(drop)
+            .map_err(failed)
     }
 
     /// Lets others make these edits, and expects a text with its selection.
@@ -122,10 +126,10 @@ async fn undo_and_redo_change_only_the_own_edits() -> Result<(), TestError> {
 
     editor.press(Key::Undo, "one tw-o[]")?;
     editor.press(Key::Undo, "one-[]")?;
-    editor.press(Key::Undo, "one.[]-")?;
-    editor.press(Key::Undo, "one.[]-")?;
-    editor.receive_edits(&[(0..0, "Z")], "Zone.[]-").await?;
-    editor.press(Key::Redo, "Zone[]-")?;
+    editor.press(Key::Undo, "one-.[]")?;
+    editor.press(Key::Undo, "one-.[]")?;
+    editor.receive_edits(&[(0..0, "Z")], "Zone-.[]").await?;
+    editor.press(Key::Redo, "Zone-[]")?;
     editor.press(Key::Redo, "Zone tw-o[]")?;
 
     // A new edit ends the redo, and an undo skips an edit that others have removed.
@@ -133,6 +137,24 @@ async fn undo_and_redo_change_only_the_own_edits() -> Result<(), TestError> {
     editor.press(Key::Redo, "Zone tw-o![]")?;
     editor.receive_edits(&[(9..10, "")], "Zone tw-o[]").await?;
     editor.press(Key::Undo, "Zone-[]")?;
+    editor.site.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
+async fn an_undo_brings_back_nothing_that_someone_else_has_deleted() -> Result<(), TestError> {
+    let mut editor = Editor::open("one.", 4).await?;
+    let records = editor.site.member.json().map_err(failed)?;
+    let key = json!(1);
+    let read = records.read_open_text("post", &key, "body", None).await.map_err(failed)?.expect("the post exists");
+    editor.press(Key::Backspace, "one[]")?;
+
+    // The other user has not seen that, and also deletes the full stop.
+    let edits = vec![TextEdit { range: 3..4, text: String::new() }];
+    records.save_open_text("post", &key, "body", &read.characters, (edits, Vec::new()), false).await.map_err(failed)?;
+    editor.receive_edits(&[(0..0, "Z")], "Zone[]").await?;
+    editor.press(Key::Undo, "Zone[]")?;
+    editor.receive_edits(&[(0..0, "Y")], "YZone[]").await?;
     editor.site.stop().await
 }
 

@@ -28,13 +28,18 @@ const OTHER_CALLS: &[(&str, &str)] = &[
     ("JsonRecords", "subscribe unsubscribe scopes refused_writes dismiss_refused_write retry_refused_write"),
     ("JsonRecords", "set_token set_invite sync_progress sync_status synced set_sync_paused record_bytes_max"),
     // They exist only in web pages. The test `browser` checks them.
-    ("JsonRecords", "detects_repetitions is_merged restore_encoded"),
+    ("JsonRecords", "detects_repetitions is_merged restore_encoded undo_step undo_writes"),
     ("JsonRecords", "get_with_token read_open_text save_open_text is_login_refused numbered_request_id"),
     // It returns an editor. `year` checks that, and the simulation `editors` does so on each kind of handle.
     ("Netabase", "open_text"),
     // They need merged fields. `rules` checks them on each kind of copy.
     ("Netabase", "trash restore_from_trash"),
     ("JsonRecords", "trash restore_from_trash"),
+    // The test `api::http` checks them.
+    ("GET", "/trash/{type}"),
+    ("POST", "/trash/{type}/{key}"),
+    // It returns a step. `rules` checks that, and the simulation `undo_steps` has each of its calls.
+    ("Netabase", "undo_step"),
     // Only the import of a SQLite file uses it. The tests of the command line check it.
     ("JsonRecords", "put_encoded"),
     // They use the DHT, which needs real sockets.

@@ -13,6 +13,7 @@ mod shown;
 mod status;
 mod traffic;
 mod trash;
+mod undo_steps;
 
 use std::time::Duration;
 

@@ -13,7 +13,9 @@ import { stream } from "./stream.js";
 import { TextEditor } from "./text_editor.js";
 import { textHandle } from "./text_handle.js";
 import { Turns } from "./turns.js";
+import { undoStep } from "./undo_step.js";
 
+/** @typedef {import("./leaving.js").WriteCalls} WriteCalls */
 /** @typedef {import("./stream.js").StreamOptions} StreamOptions */
 /** @typedef {import("./closing.js").Closable & Pick<import("./calls.js").Calls, "tab" | "setToken" | "setInvite"> & {isInMemory?: true}} Backend */
 
@@ -48,14 +50,14 @@ export function database(calls, persistent) {
 
     /** Identifies a write. So it counts once, although it may be sent to several owners. */
     let lastWrite = 0;
-    const operation = () => ({ tab: calls.tab, number: ++lastWrite });
+    const operation = (/** @type {string | undefined} */ step = undefined) => ({ tab: calls.tab, number: ++lastWrite, step });
 
     /** @type {(method: string, type: string, ...values: unknown[]) => Promise<any>} */
     const inTurn = (method, type, ...values) => turns.send(type, () => make(method, type, ...values));
-    /** @type {typeof inTurn} */
-    const writeNow = (method, type, ...values) => make(method, operation(), type, ...values);
-    /** @type {typeof inTurn} */
-    const write = (method, type, ...values) => turns.send(type, () => writeNow(method, type, ...values));
+    /** @type {(step: string | undefined, method: string, type: string, ...values: unknown[]) => Promise<any>} */
+    const writeNow = (step, method, type, ...values) => make(method, operation(step), type, ...values);
+    /** @type {typeof writeNow} */
+    const write = (step, method, type, ...values) => turns.send(type, () => writeNow(step, method, type, ...values));
 
     const shownStatus = (/** @type {object} */ status) => ({ ...withPageReason(status), isInMemory: calls.isInMemory ?? false });
     const withReasons = (/** @type {object[] | undefined} */ list) => list?.map(withPageReason);
@@ -84,8 +86,8 @@ export function database(calls, persistent) {
         /** @type {import("./text_binding.js").TextField} */
         const source = {
             read: (characters) => make("getText", ...place, characters),
-            write: ({ before, after, edits, characters, isRetry }) =>
-                make("editText", operation(), ...place, encode([before, after], field), { edits, characters, isRetry }),
+            write: ({ before, after, ...save }) =>
+                make("editText", operation(), ...place, encode([before, after], field), save),
             delayCalls: (written) => turns.delay(type, writingCalls.of(type).add(written)),
             // An editor shows the edits of others also while its user types, so this waits for no write.
             changes: (signal) => results((id) => make("nextList", id, type, encodeQuery({ equals: key })), { signal }),
@@ -93,37 +95,23 @@ export function database(calls, persistent) {
         return textHandle(source, options);
     };
 
-    /** @type {import("./leaving.js").WriteCalls} */
-    const writes = {
+    /** @type {(step?: string) => WriteCalls} Returns the writes that an undo step can have. */
+    const undoableWrites = (step) => ({
         async put(type, record, before) {
             if (before) throw failure("InvalidCall", "`put` takes no earlier version: call `saveChanges(type, before, after)`");
-            return write("put", named(type), encode(record, "record"));
+            return write(step, "put", named(type), encode(record, "record"));
         },
 
-        putAll: async (type, records) => inTurn("putAll", named(type), encode(records, "records")),
-        update: async (type, key, patch) => write("update", named(type), encode(key, "key"), encode(patch, "patch")),
-        remove: async (type, key) => write("remove", named(type), encode(key, "key")),
-        saveChanges: async (type, before, after) => write("saveChanges", named(type), encode(before, "before"), encode(after, "after")),
-        move: async (type, key, patch) => inTurn("move", named(type), encode(key, "key"), encode(patch, "patch")),
-        restoreFromTrash: async (type, key) => inTurn("restoreFromTrash", named(type), encode(key, "key")),
-        importAll: async (type, records) => inTurn("importAll", named(type), encode(records, "records")),
-
-        async take(type, key) {
-            // With two calls, this tab has the token, and the next owner can repeat the removal.
-            const encoded = encode(key, "key");
-            const read = inTurn("getWithToken", named(type), encoded);
-            return turns.sendWith(type, read, async (found) => (found && (await writeNow("remove", type, encoded)) ? found : null));
-        },
-
-        async restore(removed) {
-            if (typeof removed?.token !== "string") throw failure("InvalidCall", "`restore` needs the object that `take` or `trash` has returned");
-            return inTurn("restore", named(removed.type), removed.token);
-        },
+        update: async (type, key, patch) => write(step, "update", named(type), encode(key, "key"), encode(patch, "patch")),
+        remove: async (type, key) => write(step, "remove", named(type), encode(key, "key")),
+        saveChanges: async (type, before, after) => write(step, "saveChanges", named(type), encode(before, "before"), encode(after, "after")),
+        move: async (type, key, patch) => inTurn("move", named(type), encode(key, "key"), encode(patch, "patch"), step),
+        restoreFromTrash: async (type, key) => inTurn("restoreFromTrash", named(type), encode(key, "key"), step),
 
         async create(type, record) {
             // With two calls, the next owner repeats the write with the same key.
             const withKey = make("withNewKey", named(type), encode(record, "record"));
-            return turns.sendWith(type, withKey, (record) => writeNow("insert", type, record));
+            return turns.sendWith(type, withKey, (record) => writeNow(step, "insert", type, record));
         },
 
         async removeAll(type, query) {
@@ -132,15 +120,45 @@ export function database(calls, persistent) {
             if (query.limit !== undefined) throw failure("InvalidCall", "`removeAll` takes no `limit`: select a range instead");
             if (query.offset !== undefined) throw failure("InvalidCall", "`removeAll` takes no `offset`: select a range instead");
             if ("after" in query && !query.after) throw failure("InvalidCall", "`removeAll` needs a value for `after`");
-            return inTurn("removeAll", named(type), encoded);
+            return inTurn("removeAll", named(type), encoded, step);
+        },
+    });
+
+    /** @type {WriteCalls} */
+    const otherWrites = {
+        putAll: async (type, records) => inTurn("putAll", named(type), encode(records, "records")),
+        importAll: async (type, records) => inTurn("importAll", named(type), encode(records, "records")),
+
+        async take(type, key) {
+            // With two calls, this tab has the token, and the next owner can repeat the removal.
+            const encoded = encode(key, "key");
+            const read = inTurn("getWithToken", named(type), encoded);
+            return turns.sendWith(type, read, async (found) => (found && (await writeNow(undefined, "remove", type, encoded)) ? found : null));
+        },
+
+        async restore(removed) {
+            if (typeof removed?.token !== "string") throw failure("InvalidCall", "`restore` needs the object that `take` or `trash` has returned");
+            return inTurn("restore", named(removed.type), removed.token);
         },
     };
-    for (const [name, write] of Object.entries(writes)) {
-        writes[name] = (first, ...values) => writingCalls.of(name === "restore" ? first?.type : first).add(write(first, ...values));
-    }
+
+    /** @type {(writes: WriteCalls) => WriteCalls} Lets live queries and the end of the page wait for these calls. */
+    const awaited = (writes) => {
+        for (const [name, write] of Object.entries(writes)) {
+            writes[name] = (first, ...values) => writingCalls.of(name === "restore" ? first?.type : first).add(write(first, ...values));
+        }
+        return withLeavingGuard(writes);
+    };
+
+    let lastStep = 0;
+    const newUndoStep = () => {
+        const step = `${calls.tab}/${++lastStep}`;
+        const undo = async (/** @type {string} */ type) => inTurn("undo", type, step);
+        return undoStep(closing.whileOpen(awaited({ ...undoableWrites(step), undo })));
+    };
 
     const requests = closing.whileOpen({
-        ...withLeavingGuard(writes),
+        ...awaited({ ...undoableWrites(), ...otherWrites }),
         get: async (type, key) => inTurn("get", named(type), encode(key, "key")),
         query: async (type, query = {}) => inTurn("query", named(type), encodeQuery(query)),
         trash: async (type, query = {}) => inTurn("trash", named(type), encodeQuery(query)),
@@ -170,6 +188,7 @@ export function database(calls, persistent) {
         persistent,
         live,
         openText,
+        undoStep: newUndoStep,
         liveScopes: (options) => results((id) => make("nextResult", id, "scopes").then(withReasons), options),
         liveRefusedWrites: (type, options) => results((id) => make("nextResult", id, "refusedWrites", named(type)).then(withMessages), options),
 

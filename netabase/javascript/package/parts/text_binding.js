@@ -27,6 +27,7 @@ import { applyEdits, editsOfShown, editsOfStored, withLineBreaks } from "./text_
  * @property {string} before
  * @property {string} after
  * @property {import("./text_edits.js").Edit[]} edits
+ * @property {import("./text_draft.js").DeletedText[]} returning The texts of the edits, if an undo brings them back.
  * @property {string | null} characters Those of `before`.
  * @property {boolean} isRetry Whether the same write has had an unknown outcome. The worker then looks for its text first.
  */
@@ -41,9 +42,15 @@ import { applyEdits, editsOfShown, editsOfStored, withLineBreaks } from "./text_
  */
 
 /**
+ * @typedef {object} Written
+ * @property {string} characters Those of `after`.
+ * @property {import("./text_draft.js").DeletedText[]} deleted
+ */
+
+/**
  * @typedef {object} TextField
  * @property {(characters: string | null) => Promise<Read>} read
- * @property {(write: TextWrite) => Promise<string | null | undefined>} write Returns the characters of `after`.
+ * @property {(write: TextWrite) => Promise<Written | null>} write Returns `null` for a `String`.
  * @property {(written: Promise<void>) => void} delayCalls Lets the later calls of the page wait for an edit.
  * @property {(signal: AbortSignal) => AsyncIterable<unknown>} changes Has a value at the start and after each change.
  */
@@ -173,12 +180,14 @@ export class TextBinding {
         }
 
         const { draft, stored, characters } = editing;
-        const unsent = draft.beginWrite();
+        const { edits: unsent, returning } = draft.beginWrite();
         if (unsent.length === 0) return;
 
         const edits = editsOfStored(stored, this.#lineBreak, unsent);
         const after = applyEdits(stored, edits);
-        await this.#send(editing, { before: stored, after, edits, characters, isRetry: false });
+        await this.#send(editing, { before: stored, after, edits, returning, characters, isRetry: false });
+        // New text may have waited for this write.
+        if (returning.length > 0) await this.#write();
     }
 
     /**
@@ -187,9 +196,11 @@ export class TextBinding {
      */
     async #send(editing, write) {
         const { draft } = editing;
+        /** @type {Written | null} */
+        let written = null;
         this.#isWriting = true;
         try {
-            editing.characters = (await this.#field.write(write)) ?? null;
+            written = await this.#field.write(write);
         } catch (/** @type {any} */ error) {
             if (error.code === "OutcomeUnknown" && write.characters !== null) editing.inDoubt = { ...write, isRetry: true };
             if (isPassing(error) && (error.code !== "OutcomeUnknown" || editing.inDoubt)) throw error;
@@ -198,11 +209,11 @@ export class TextBinding {
             // The key may have another record, which must get neither the later keys nor an undo.
             if (error.code === "InvalidCall") return this.#dropDraft();
             editing.hasFailed = true;
-            editing.characters = null;
         } finally {
             this.#isWriting = false;
         }
-        draft.finishWrite();
+        draft.finishWrite(written?.deleted ?? []);
+        editing.characters = written?.characters ?? null;
         editing.stored = write.after;
         editing.inDoubt = undefined;
     }

@@ -13,12 +13,21 @@ import { pushEdit } from "./text_edits.js";
 /** @typedef {{isDone: boolean}} Step What one undo reverts. */
 
 /**
+ * @typedef {object} DeletedText With this, an undo brings the same characters back. So the deletion by someone else still applies to them.
+ * @property {string} text
+ * @property {string | null} deletion Only the worker reads it. `null` if the characters are unknown.
+ * @property {number} skipped The characters of that deletion before this text.
+ */
+
+/**
  * @typedef {object} Piece
  * @property {string} text
  * @property {boolean} isStored
  * @property {boolean} isSent Whether it is stored after the write in progress.
  * @property {Step} insertion
  * @property {Step} removal
+ * @property {string | null} [deletion] Only if a write of this editor has deleted it: see `DeletedText`.
+ * @property {number} [skipped]
  */
 
 /** @typedef {(piece: Piece) => boolean} Version Selects the pieces of a text. */
@@ -32,6 +41,13 @@ const NEVER = { isDone: false };
 const SHOWN = ({ insertion, removal }) => insertion.isDone && !removal.isDone;
 /** @type {Version} */
 const STORED = ({ isStored }) => isStored;
+/** @type {Version} */
+const SENT = ({ isSent }) => isSent;
+/** @type {Version} */
+const DELETED_NOW = ({ isStored, isSent }) => isStored && !isSent;
+
+/** @param {string} text */
+const charactersOf = (text) => [...text].length;
 
 export class TextDraft {
     /** @type {Piece[]} */
@@ -63,7 +79,9 @@ export class TextDraft {
             const first = this.#cut(SHOWN, start);
             const next = this.#cut(SHOWN, end);
             for (const piece of this.#pieces.slice(first, next).filter(SHOWN)) piece.removal = step;
-            this.#pieces.splice(next, 0, { text, isStored: false, isSent: false, insertion: step, removal: NEVER });
+            // The field has new text before the deleted text at its place, too.
+            const place = this.#stepBack(first, (piece) => !SHOWN(piece));
+            this.#pieces.splice(place, 0, { text, isStored: false, isSent: false, insertion: step, removal: NEVER });
         }
         this.#compact();
     }
@@ -83,14 +101,43 @@ export class TextDraft {
         return this.#toggleFirst(this.#history.filter(({ isDone }) => !isDone));
     }
 
-    /** Returns the edits from the stored text to the shown one. Without `finishWrite`, the next call returns them again. */
+    /**
+     * Returns the edits from the stored text to the shown one. Without `finishWrite`, the next call returns them again.
+     * If deleted text returns, new text waits for the next write, since its place may depend on those characters.
+     */
     beginWrite() {
-        for (const piece of this.#pieces) piece.isSent = SHOWN(piece);
-        return this.#edits(STORED, SHOWN);
+        const returning = this.#pieces.filter((piece) => SHOWN(piece) && piece.deletion);
+        for (const piece of this.#pieces) piece.isSent = SHOWN(piece) && (returning.length === 0 || piece.isStored || Boolean(piece.deletion));
+        return {
+            edits: this.#edits(STORED, SENT),
+            returning: returning.map(({ text, deletion = null, skipped = 0 }) => ({ text, deletion, skipped })),
+        };
     }
 
-    finishWrite() {
-        for (const piece of this.#pieces) piece.isStored = piece.isSent;
+    /** @param {DeletedText[]} deleted What the write has deleted, as far as the worker could name it. */
+    finishWrite(deleted) {
+        // They differ if the field has other line breaks than the editor.
+        if (deleted.map(({ text }) => text).join("") === this.#text(DELETED_NOW)) this.#noteDeletions(deleted);
+        for (const piece of this.#pieces) {
+            piece.isStored = piece.isSent;
+            if (piece.isStored) piece.deletion = null;
+        }
+    }
+
+    /** @param {DeletedText[]} deleted */
+    #noteDeletions(deleted) {
+        let position = 0;
+        let start = 0;
+        for (const { text, deletion } of deleted) {
+            position += text.length;
+            const end = this.#cut(DELETED_NOW, position);
+            let skipped = 0;
+            for (const piece of this.#pieces.slice(start, end).filter(DELETED_NOW)) {
+                Object.assign(piece, { deletion, skipped });
+                skipped += charactersOf(piece.text);
+            }
+            start = end;
+        }
     }
 
     /**
@@ -108,7 +155,7 @@ export class TextDraft {
 
             const piece = { text, isStored: true, isSent: true, insertion: ALWAYS, removal: NEVER };
             inserted.add(piece);
-            this.#pieces.splice(first, 0, piece);
+            this.#pieces.splice(this.#stepBack(first, ({ deletion }) => Boolean(deletion)), 0, piece);
         }
 
         const edits = this.#edits((piece) => SHOWN(piece) && !inserted.has(piece), (piece) => SHOWN(piece) && !removed.has(piece));
@@ -162,12 +209,25 @@ export class TextDraft {
 
             const { text } = piece;
             if (position < text.length) {
-                this.#pieces.splice(index, 1, { ...piece, text: text.slice(0, position) }, { ...piece, text: text.slice(position) });
+                const head = text.slice(0, position);
+                const skipped = piece.deletion ? (piece.skipped ?? 0) + charactersOf(head) : 0;
+                this.#pieces.splice(index, 1, { ...piece, text: head }, { ...piece, text: text.slice(position), skipped });
                 return index + 1;
             }
             position -= text.length;
         }
         return this.#pieces.length;
+    }
+
+    /**
+     * Returns the index before the pieces of this kind that precede one.
+     *
+     * @param {number} index
+     * @param {Version} isPassed
+     */
+    #stepBack(index, isPassed) {
+        while (index > 0 && isPassed(this.#pieces[index - 1])) index -= 1;
+        return index;
     }
 
     /** Drops the pieces that no text can have again, and joins neighbours that are alike. */
@@ -183,7 +243,7 @@ export class TextDraft {
             if (!piece.text || !(mayBeShown || piece.isStored || piece.isSent)) continue;
 
             const last = this.#pieces.at(-1);
-            if (last && states.every((state) => last[state] === piece[state])) last.text += piece.text;
+            if (last && !last.deletion && !piece.deletion && states.every((state) => last[state] === piece[state])) last.text += piece.text;
             else this.#pieces.push(piece);
         }
     }

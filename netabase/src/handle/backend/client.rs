@@ -38,14 +38,14 @@ struct ClientBackend {
 impl ClientBackend {
     fn with_age(&self, age: Age) -> Origin {
         let remote = RemoteRecords(MemberReader { shared: Arc::clone(&self.client.shared), age });
-        Origin(Arc::new(ClientBackend { remote, ..self.clone() }))
+        Origin::new(Arc::new(ClientBackend { remote, ..self.clone() }))
     }
 }
 
 impl From<Arc<Client>> for Origin {
     fn from(client: Arc<Client>) -> Self {
         let remote = RemoteRecords(MemberReader { shared: Arc::clone(&client.shared), age: Age::Fresh });
-        Origin(Arc::new(ClientBackend { client, remote, queues: Arc::default(), number_pool: Arc::default() }))
+        Origin::new(Arc::new(ClientBackend { client, remote, queues: Arc::default(), number_pool: Arc::default() }))
     }
 }
 
@@ -89,7 +89,7 @@ impl Backend for ClientBackend {
     }
 
     fn running(self: Arc<Self>, _: &'static str) -> Result<Origin> {
-        Ok(Origin(self))
+        Ok(Origin::new(self))
     }
 }
 

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use crate::command::{Applied, Write, WriteRequest};
 use crate::error::Result;
 use crate::eventual::{
-    Author, Basis, RecordFacts, RecordVersion, TextField, TextRead, TextSave, TextSaved, TrashPage, TrashQuery,
+    Author, Basis, RecordFacts, RecordVersion, Rights, TextField, TextRead, TextSave, TextSaved, TrashPage, TrashQuery,
 };
 use crate::handle::Origin;
 use crate::read::StoredType;
@@ -20,6 +20,10 @@ impl Origin {
     fn client_without(&self, record: RecordId) -> Option<&crate::client::Shared> {
         let client = &self.backend().as_client()?.shared;
         if client.stores(record) { None } else { Some(client) }
+    }
+
+    fn author(&self) -> Author {
+        Author { undo_log: self.undo_log.clone(), ..Author::default() }
     }
 
     /// Makes a write. Repetitions with the same request id count once in each copy.
@@ -38,7 +42,7 @@ impl Origin {
         }
         Box::pin(async move {
             let records = self.exchanged("write")?.records;
-            let outcome = records.write(Author::default(), request, basis, write).await?;
+            let outcome = records.write(self.author(), request, basis, write).await?;
             outcome.map_err(|refusal| refusal.into_error(records.catalog()))
         })
     }
@@ -72,9 +76,10 @@ impl Origin {
         Box::pin(async move { self.exchanged("take_record")?.records.facts(record.id, &key, record.vtable.version) })
     }
 
-    /// Returns the next records in the trash, in the version of this program.
+    /// Returns the next records in the trash, in the version of this program. A client always has the rights of its login.
     pub(crate) fn trash_page<'a>(
         &'a self,
+        rights: Rights,
         query: TrashQuery,
         vtable: &'a RecordVtable,
     ) -> BoxFuture<'a, Result<TrashPage>> {
@@ -83,7 +88,7 @@ impl Origin {
             return Box::pin(client.trash_page(query));
         }
         Box::pin(async move {
-            let page = self.exchanged("trash")?.records.trash_page(None, query, *vtable).await?;
+            let page = self.exchanged("trash")?.records.trash_page(rights, query, *vtable).await?;
             Ok(page.converted(|written| vtable.in_version(written, vtable.version)))
         })
     }
@@ -101,7 +106,7 @@ impl Origin {
         }
         Box::pin(async move {
             let records = self.exchanged("remove_records")?.records;
-            Ok(records.remove_selected(None, plan.clone(), *vtable, keys).await?.number.unwrap_or(0))
+            Ok(records.remove_selected(self.author(), plan.clone(), *vtable, keys).await?.number.unwrap_or(0))
         })
     }
 }

@@ -52,7 +52,7 @@ struct NodeRecords {
 impl From<Arc<Node>> for Origin {
     fn from(node: Arc<Node>) -> Self {
         let records = NodeRecords { node: Arc::clone(&node), is_stale: false };
-        Origin(Arc::new(MemberBackend {
+        Origin::new(Arc::new(MemberBackend {
             node,
             confirmed: ConfirmedRecords(records.clone()),
             records,
@@ -104,7 +104,7 @@ impl Backend for MemberBackend {
 
     fn stale(&self) -> Option<Origin> {
         let records = NodeRecords { is_stale: true, ..self.records.clone() };
-        Some(Origin(Arc::new(MemberBackend { records, ..self.clone() })))
+        Some(Origin::new(Arc::new(MemberBackend { records, ..self.clone() })))
     }
 
     fn active(&self, record: RecordId) -> Result<Option<u8>> {
@@ -112,7 +112,7 @@ impl Backend for MemberBackend {
     }
 
     fn running(self: Arc<Self>, _: &'static str) -> Result<Origin> {
-        Ok(Origin(self))
+        Ok(Origin::new(self))
     }
 }
 

@@ -17,14 +17,14 @@ use crate::schema::{RecordId, RecordVtable};
 
 impl From<Arc<PrivateNode>> for Origin {
     fn from(node: Arc<PrivateNode>) -> Self {
-        Origin(node)
+        Origin::new(node)
     }
 }
 
 #[cfg(feature = "paxos")]
 impl Origin {
     pub(crate) fn as_private_node(&self) -> Option<&PrivateNode> {
-        let backend: &dyn Backend = &*self.0;
+        let backend: &dyn Backend = &*self.running;
         backend.downcast()
     }
 }
@@ -39,7 +39,7 @@ impl Backend for PrivateNode {
     }
 
     fn running(self: Arc<Self>, _: &'static str) -> Result<Origin> {
-        Ok(Origin(self))
+        Ok(Origin::new(self))
     }
 }
 

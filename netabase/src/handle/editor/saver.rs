@@ -18,7 +18,7 @@ use crate::error::{Error, Result};
 use crate::event::Start;
 use crate::handle::watch::Source;
 use crate::schema::Plan;
-use crate::schema::merge::{Draft, TextEdit};
+use crate::schema::merge::{Draft, DraftSave};
 use crate::sync::lock;
 use crate::tasks::time;
 
@@ -128,8 +128,8 @@ pub(super) struct Saver {
     changes: Option<Source>,
     /// Until then, a client without a copy has no watch.
     polls_until: time::Instant,
-    /// The edits of the last save, if its outcome is unknown.
-    in_doubt: Option<Vec<TextEdit>>,
+    /// The last save, if its outcome is unknown.
+    in_doubt: Option<DraftSave>,
 }
 
 impl Saver {
@@ -180,26 +180,30 @@ impl Saver {
 
     /// Fails if the save must be repeated.
     async fn save(&mut self) -> Result<()> {
-        if let Some(edits) = &self.in_doubt {
-            if self.stored.confirm(&self.source, edits).await? {
-                lock(&self.shared.state).draft.end_save();
+        if let Some(save) = &self.in_doubt {
+            if self.stored.confirm(&self.source, save).await? {
+                lock(&self.shared.state).draft.end_save(&[]);
             }
             self.in_doubt = None;
         }
 
-        let edits = lock(&self.shared.state).draft.begin_save();
-        let mut saved = Ok(());
-        if !edits.is_empty() {
+        let save = lock(&self.shared.state).draft.begin_save();
+        let mut saved = Ok(Vec::new());
+        if !save.edits.is_empty() {
             self.on_typing();
-            saved = self.stored.save(&self.source, None, &edits).await;
+            saved = self.stored.save(&self.source, None, &save).await;
+        }
+        if !save.returning.is_empty() {
+            // New text may have waited for this save.
+            self.shared.on_edit.notify_one();
         }
 
         let mut state = lock(&self.shared.state);
         state.obstacle = None;
         match saved {
-            Ok(()) => state.draft.end_save(),
+            Ok(deleted) => state.draft.end_save(&deleted),
             Err(error) if error.may_have_happened() => {
-                self.in_doubt = Some(edits);
+                self.in_doubt = Some(save);
                 return Err(error);
             }
             Err(error) if may_pass(&error) || has_stopped(&error) => return Err(error),

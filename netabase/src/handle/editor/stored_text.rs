@@ -9,7 +9,7 @@ use crate::error::{Error, Result};
 use crate::eventual::{RecordVersion, TextField, TextRead, TextSave, TextSaved, TextStock};
 use crate::handle::Origin;
 use crate::schema::RecordVtable;
-use crate::schema::merge::{IdentifiedText, TextEdit, line_breaks, value_hash};
+use crate::schema::merge::{Character, DeletedText, DraftSave, IdentifiedText, TextEdit, line_breaks, value_hash};
 use crate::tasks::time;
 
 /// After a failover, the next member may lack the last keys until the previous one has restarted. A client waits this long for them.
@@ -35,6 +35,8 @@ pub(in crate::handle) struct StoredText {
     stock: TextStock,
     /// `None` if the record has changes that `text` lacks.
     version: Option<RecordVersion>,
+    /// The last character that this editor has inserted.
+    last_key: Option<Character>,
 }
 
 /// What has happened to the text since its last read or save.
@@ -49,7 +51,9 @@ pub(in crate::handle) enum Refreshed {
 impl StoredText {
     pub(in crate::handle) async fn read(source: &TextSource) -> Result<Option<Self>> {
         Ok(match source.origin.read_text(source.field.clone(), None).await? {
-            TextRead::Found { version, text, stock } => Some(StoredText { text, stock, version: Some(version) }),
+            TextRead::Found { version, text, stock } => {
+                Some(StoredText { text, stock, version: Some(version), last_key: None })
+            }
             TextRead::NoRecord | TextRead::Unchanged => None,
         })
     }
@@ -73,29 +77,38 @@ impl StoredText {
             }
 
             let refreshed = if self.is_in(&stock) {
-                Refreshed::Edited(line_breaks::for_showing(self.as_str(), self.text.edits_to(&text)))
+                Refreshed::Edited(line_breaks::for_showing(&self.text, self.last_key, self.text.edits_to(&text)))
             } else {
                 Refreshed::Replaced(TextEdit { range: 0..self.as_str().len(), text: text.as_str().to_owned() })
             };
-            *self = StoredText { text, stock, version: Some(version) };
+            *self = StoredText { text, stock, version: Some(version), last_key: self.last_key };
             return Ok(refreshed);
         }
     }
 
-    /// Stores edits of this text. Changes nothing here if it fails.
+    /// Stores edits of this text, and returns what they have deleted if that is known. Changes nothing here if it fails.
     pub(in crate::handle) async fn save(
         &mut self,
         source: &TextSource,
         request: Option<WriteRequest>,
-        edits: &[TextEdit],
-    ) -> Result<()> {
+        save: &DraftSave,
+    ) -> Result<Vec<DeletedText>> {
         let failure = |cause| cannot_save(source.vtable.name, cause);
         let began = time::now();
-        let edits = &line_breaks::for_storing(&self.text, &self.stock.known, edits);
+        let mut returned = save.is_return().then(|| line_breaks::for_returning(self.as_str(), save));
+        let edits = &match &returned {
+            Some(returned) => returned.edits.clone(),
+            None => line_breaks::for_storing(&self.text, &self.stock.known, &save.edits),
+        };
         // Set if the copy lacks a part of this text for good, as after a refused write.
         let mut lacking: Option<TextStock> = None;
         let (first, version) = loop {
-            let anchored = self.text.anchor(edits, lacking.as_ref().map(|stock| &stock.known));
+            // The copy may lack the deleted characters, too.
+            returned.take_if(|_| lacking.is_some());
+            let anchored = match &returned {
+                Some(returned) => self.text.anchor_return(returned),
+                None => self.text.anchor(edits, lacking.as_ref().map(|stock| &stock.known)),
+            };
             let edits = anchored.ok_or_else(|| failure("the edits do not fit its text"))?;
             let generation = lacking.as_ref().unwrap_or(&self.stock).generation;
 
@@ -117,27 +130,31 @@ impl StoredText {
             }
         };
 
-        self.text.on_saved(edits, first);
-        self.version =
-            version.filter(|(_, hash)| *hash == value_hash(self.as_str().as_bytes())).map(|(after, _)| after);
+        let deleted = first.filter(|_| lacking.is_none()).map(|first| self.text.deleted_by(&save.edits, edits, first));
+        match &returned {
+            Some(returned) => self.text.on_returned(returned),
+            None => self.last_key = self.text.on_saved(edits, first).or(self.last_key),
+        }
+        let is_current = |hash: u64| returned.is_none() && hash == value_hash(self.as_str().as_bytes());
+        self.version = version.filter(|(_, hash)| is_current(*hash)).map(|(after, _)| after);
         if let Some(stock) = lacking {
             self.stock = stock;
         }
-        Ok(())
+        Ok(deleted.unwrap_or_default())
     }
 
     /// Takes the edits of a save with an unknown outcome if the stored text has them, and returns whether it has.
-    pub(in crate::handle) async fn confirm(&mut self, source: &TextSource, edits: &[TextEdit]) -> Result<bool> {
+    pub(in crate::handle) async fn confirm(&mut self, source: &TextSource, save: &DraftSave) -> Result<bool> {
         let began = time::now();
-        let edits = &line_breaks::for_storing(&self.text, &self.stock.known, edits);
-        // A deletion can be repeated.
-        if edits.iter().all(|edit| edit.text.is_empty()) {
+        let edits = &line_breaks::for_storing(&self.text, &self.stock.known, &save.edits);
+        // A deletion can be repeated, and so can its undo.
+        if save.is_return() || edits.iter().all(|edit| edit.text.is_empty()) {
             return Ok(false);
         }
 
         while let Some(StoredText { text, stock, .. }) = StoredText::read(source).await? {
             if let Some(first) = self.text.find_saved(edits, &text).filter(|_| self.is_in(&stock)) {
-                self.text.on_saved(edits, Some(first));
+                self.last_key = self.text.on_saved(edits, Some(first));
                 self.version = None;
                 return Ok(true);
             }

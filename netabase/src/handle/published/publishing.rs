@@ -60,7 +60,7 @@ pub(in crate::handle) fn start_publishing(node: &Origin, catalog: Catalog) -> Re
         let (hub, log) = records(node, vtable)?.changes_of(vtable)?;
         hubs.insert(log, hub);
     }
-    let node = Arc::downgrade(&node.0);
+    let node = Arc::downgrade(&node.running);
     let progress = Progress::new(hubs.into_values(), dht.clone());
     let publishing = Publishing { node, catalog, dht, types, progress: progress.clone() };
     tasks::spawn_thread("netabase-publish", async move || {
@@ -247,7 +247,7 @@ impl Publishing {
     }
 
     fn node(&self) -> Result<Origin> {
-        self.node.upgrade().map(Origin).ok_or(Error::ShutDown)
+        self.node.upgrade().map(Origin::new).ok_or(Error::ShutDown)
     }
 
     /// Whether this node publishes the record at the moment, and not another member.

@@ -106,7 +106,7 @@ impl<S: Schema> Cluster<S> {
 
         let catalog = Catalog::described(description.descriptor, &description.eventual);
         let origin = crate::handle::Origin::from(connect(catalog.clone()).await?);
-        Ok(crate::handle::JsonRecords::new(origin.0, catalog))
+        Ok(crate::handle::JsonRecords::new(origin.running, catalog))
     }
 
     /// Returns how many watches the running nodes serve, for themselves and for clients. Watches of eventually consistent

@@ -26,9 +26,10 @@ async fn check_lines(mut world: World) -> Checked {
     Ok(())
 }
 
+/// Regression: if the empty line of one editor arrived between those of two others, two of them typed into one line.
 #[test]
 fn editors_add_whole_lines_also_across_a_removal_and_its_undo() {
-    Simulation::seeds(1).run(async |_| {
+    Simulation::seeds(16).run(async |_| {
         let mut world = world_with_list(&KINDS).await?;
         let mut editors = Vec::new();
         for app in &world.apps {

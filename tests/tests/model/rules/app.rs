@@ -1,10 +1,12 @@
 //! The two record types, and each call that an app can make on them.
 
-use netabase::{Counter, Error, JsonQuery, Netabase, NetabaseSchema, Record as _, RemovedRecord, Result, Set, Text};
+use netabase::{
+    Counter, Error, JsonQuery, Netabase, NetabaseSchema, Record as _, RemovedRecord, Result, Set, Text, UndoStep,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::history::{Content, Edit, Id};
+use super::history::{Content, Edit, Id, Kind};
 
 pub(super) const TEAM: u64 = 1;
 
@@ -213,6 +215,20 @@ impl App {
                 Ok(db.update_record::<R>(id, move |record| record.apply(&edit)).await?.is_some())
             }),
         }
+    }
+
+    /// Makes a creation, an update or a removal that can be undone. Returns `None` if it has stored nothing.
+    pub(super) async fn in_step(&self, key: Key, kind: Kind, edit: &Edit) -> Result<Option<UndoStep<Notes>>> {
+        let step = self.0.undo_step();
+        let edit = edit.clone();
+        let is_stored = for_type!(key, {
+            match kind {
+                Kind::Create => step.insert_record(R::new(key.id, &edit)).await.map(|_| true)?,
+                Kind::Update => step.update_record::<R>((TEAM, key.id), move |it| it.apply(&edit)).await?.is_some(),
+                _ => step.remove_record::<R>((TEAM, key.id)).await?.existed(),
+            }
+        });
+        Ok(is_stored.then_some(step))
     }
 
     pub(super) async fn remove(&self, key: Key) -> Result<bool> {

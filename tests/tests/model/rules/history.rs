@@ -4,6 +4,7 @@
 //! - Concurrent creations merge. One that follows a removal begins an *era*, and only the last era is shown.
 //! - A removal ends the records that its copy has shown, unless it has missed a change that no later one has replaced.
 //! - A restore is such a change.
+//! - An undone update or removal does not count. An undone creation is removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -57,6 +58,10 @@ pub(super) enum Kind {
     Leave,
     /// The node has emptied its trash.
     Purge,
+    /// It withdraws this update or removal.
+    Undo(Id),
+    /// The removal that undoes a creation.
+    Retract,
 }
 
 #[derive(Clone, Debug)]
@@ -81,7 +86,7 @@ impl Change {
     }
 
     fn is_removal(&self) -> bool {
-        matches!(self.kind, Kind::Remove | Kind::Leave)
+        matches!(self.kind, Kind::Remove | Kind::Leave | Kind::Retract)
     }
 
     fn is_write(&self) -> bool {
@@ -125,11 +130,15 @@ pub(super) struct History {
 impl History {
     /// Adds a call of this copy. Its time is that of the clock, but not before a change that the copy has seen.
     pub(super) fn add(&mut self, id: Id, kind: Kind, edit: Edit, clock_ms: i64, has_trash: bool) {
-        let is_timed = |it: &&Change| REGISTERS.iter().any(|of| of(it).is_some()) || (!has_trash && it.is_removal());
+        let is_timed = |it: &&Change| {
+            let it = self.undone_by(it).unwrap_or(it);
+            REGISTERS.iter().any(|of| of(it).is_some()) || (!has_trash && it.is_removal())
+        };
         let time_ms = self.changes.values().filter(is_timed).map(|it| it.time_ms).fold(clock_ms, i64::max);
         let (era, records) = match kind {
             Kind::Create | Kind::Copy => (self.era().map_or(0, |era| era + 1), [id].into()),
             Kind::Restore | Kind::Purge => (self.era().unwrap_or(0), self.removed_records()),
+            Kind::Undo(undone) => (self.changes[&undone].era, self.changes[&undone].records.clone()),
             _ => (self.era().unwrap_or(0), self.live_records()),
         };
         let seen = self.changes.keys().copied().collect();
@@ -160,7 +169,57 @@ impl History {
 
     fn current(&self) -> impl Iterator<Item = &Change> {
         let era = self.era();
-        self.changes.values().filter(move |it| Some(it.era) == era)
+        self.counting().filter(move |it| Some(it.era) == era)
+    }
+
+    fn counting(&self) -> impl Iterator<Item = &Change> {
+        self.changes.values().filter(|change| !self.changes.values().any(|it| it.kind == Kind::Undo(change.id)))
+    }
+
+    fn undone_by(&self, change: &Change) -> Option<&Change> {
+        if let Kind::Undo(undone) = change.kind { self.changes.get(&undone) } else { None }
+    }
+
+    /// Returns the change that the undo of this one makes, if any. Fails if the rules leave that open.
+    pub(super) fn undo_of(&self, id: Id, has_trash: bool) -> Result<Option<Kind>, &'static str> {
+        let change = self.changes.get(&id).ok_or("a member has refused the write, and its retry may count")?;
+        if self.changes.values().any(|other| self.is_rival(other, change)) {
+            return Err("the undone write has met a concurrent one");
+        }
+
+        let content = self.shown().filter(|_| change.touches(&self.live_records()));
+        let is_later = |other: &&Change| other.seen.contains(&id);
+        let is_renewed = |it: &Change| it.is_creation() || it.kind == Kind::Restore;
+        if !has_trash && self.changes.values().filter(is_later).any(is_renewed) {
+            return Err("the record was stored again from its values");
+        }
+        Ok(match (change.kind, content) {
+            (Kind::Remove, None) => {
+                let is_last = self.last_removal().is_some_and(|last| last.id == id);
+                if self.is_purged() || !is_last {
+                    return Err("the removal is no longer the one that keeps the record away");
+                }
+                Some(Kind::Undo(id))
+            }
+            (Kind::Create, Some(shown)) => {
+                let Content { title, rank, words, marks, .. } = shown;
+                let Edit { title: first_title, rank: first_rank, words: first_words, .. } = &change.edit;
+                let is_same = (Some(title), Some(rank), &words) == (*first_title, *first_rank, first_words);
+                (is_same && marks.is_empty()).then_some(Kind::Retract)
+            }
+            (Kind::Update, Some(shown)) => {
+                let is_shown = change.edit.title == Some(shown.title) || change.edit.rank == Some(shown.rank);
+                (is_shown || !change.edit.is_plain()).then_some(Kind::Undo(id))
+            }
+            _ => None,
+        })
+    }
+
+    /// Returns whether two concurrent changes do more than merge.
+    fn is_rival(&self, one: &Change, other: &Change) -> bool {
+        let [ours, theirs] = [one, other].map(|it| self.undone_by(it).unwrap_or(it));
+        let share_register = REGISTERS.iter().any(|of| of(ours).is_some() && of(theirs).is_some());
+        one.is_concurrent_with(other) && (share_register || ours.kind != Kind::Update || theirs.kind != Kind::Update)
     }
 
     fn has_missed(&self, removal: &Change, change: &Change) -> bool {
@@ -177,7 +236,7 @@ impl History {
     }
 
     fn has_ended(&self, record: Id) -> bool {
-        self.changes.values().any(|it| it.is_removal() && it.records.contains(&record) && self.stands(it))
+        self.counting().any(|it| it.is_removal() && it.records.contains(&record) && self.stands(it))
     }
 
     pub(super) fn live_records(&self) -> BTreeSet<Id> {
@@ -269,7 +328,8 @@ impl History {
             };
         }
 
-        let is_restore = unsent.iter().any(|it| it.kind == Kind::Restore && self.is_missed_by_all(it, &both));
+        let is_restore = unsent.iter().any(|it| it.kind == Kind::Restore && self.is_missed_by_all(it, &both))
+            || unsent.iter().filter_map(|it| self.undone_by(it)).any(Change::is_removal);
         let has_put = !has_trash && unsent.iter().any(|it| it.kind == Kind::Put);
         let is_removed = device.live_records().iter().any(|record| self.has_ended(*record));
         let is_over = is_removed && ((self.is_purged() && has_trash) || !(is_restore || has_put));
@@ -281,7 +341,7 @@ impl History {
     }
 
     fn is_missed_by_all(&self, change: &Change, both: &History) -> bool {
-        let mut removals = self.changes.values().filter(|it| it.is_removal() && it.touches(&change.records));
+        let mut removals = self.counting().filter(|it| it.is_removal() && it.touches(&change.records));
         change.is_write() && removals.all(|removal| both.has_missed(removal, change))
     }
 
@@ -295,6 +355,12 @@ impl History {
         let share_register = |one, other| REGISTERS.iter().any(|of| of(one).is_some() && of(other).is_some());
         if concurrent().any(|(one, other)| one.era == other.era && share_register(one, other) && is_close(one, other)) {
             return Some("two changes to a field have the same time");
+        }
+        // The simulation `undo_steps` has the results that the rules demand of these.
+        let undos = all().filter(|it| matches!(it.kind, Kind::Undo(_) | Kind::Retract));
+        let mut with_undone = undos.flat_map(|undo| self.undone_by(undo).into_iter().chain([undo]));
+        if with_undone.any(|change| all().any(|other| self.is_rival(change, other))) {
+            return Some("an undone write, or its undo, has met a concurrent one");
         }
         if concurrent().any(|(one, other)| one.kind == Kind::Leave && other.kind == Kind::Remove) {
             return Some("either a move or a removal is the last one");

@@ -1,11 +1,14 @@
 //! The run of one seed: makes each call on an app and on its history, and compares them.
 
+mod undos;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use netabase::testing::{DirectoryCopy, Random, note, skew_clock};
 use tokio::time::{Instant, sleep};
 
+use self::undos::Step;
 use super::app::{HandedBack, Key, Token, Way};
 use super::history::{Change, Content, Decision, Edit, History, Id, Kind};
 use super::world::{Place, World};
@@ -27,6 +30,8 @@ enum Action {
     Restore,
     RestoreFromTrash,
     Move,
+    InStep,
+    Undo,
     Sync,
     CutPower,
     PassSixtyDays,
@@ -58,6 +63,7 @@ struct Run {
     /// The keys about which the rules say too little.
     open_keys: BTreeSet<Key>,
     taken: BTreeMap<usize, Taken>,
+    steps: Vec<Step>,
     backup: Option<(DirectoryCopy, Histories, Id)>,
     /// The words and marks that no user has removed, and that no app has got back. Each has whether only the node has stored it.
     typed: BTreeMap<Id, bool>,
@@ -73,7 +79,7 @@ pub(super) async fn run(mut random: Random) -> Checked {
     note(format_args!("{places:?}, wrong clock {wrong_clock:?}"));
 
     let mut actions = vec![Insert, Insert, Edit, Edit, Edit, Edit, Sync, Sync, Sync, Sync, Sync, Sync];
-    let optional: [&[Action]; 10] = [
+    let optional: [&[Action]; 11] = [
         &[Put],
         &[Import],
         &[Remove],
@@ -81,6 +87,7 @@ pub(super) async fn run(mut random: Random) -> Checked {
         &[Take, Restore, Restore],
         &[Remove, RestoreFromTrash],
         &[Move],
+        &[InStep, InStep, InStep, InStep, Undo, Undo, Undo, Undo],
         &[CutPower],
         &[pick(&mut random, &[PassSixtyDays, ForgetHistory])],
         &[BackUpOrRestore],
@@ -97,6 +104,7 @@ pub(super) async fn run(mut random: Random) -> Checked {
         histories: vec![Histories::new(); places.len()],
         open_keys: BTreeSet::new(),
         taken: BTreeMap::new(),
+        steps: Vec::new(),
         backup: None,
         typed: BTreeMap::new(),
     };
@@ -127,12 +135,15 @@ impl Run {
         match action {
             Action::Sync | Action::CutPower if !self.world.has_copy(app) => {}
             Action::Sync => self.sync(app).await?,
-            Action::CutPower => self.world.cut_power(app).await?,
+            Action::CutPower => {
+                self.steps.retain(|step| step.app != app);
+                self.world.cut_power(app).await?;
+            }
             Action::PassSixtyDays | Action::ForgetHistory if self.random.happens(500) => {}
             Action::PassSixtyDays => {
                 self.days += 60;
                 self.set_clock(0);
-                self.world.restart_node(None).await?;
+                self.restart_node(None).await?;
                 sleep(Duration::from_secs(1)).await;
                 self.purge(true);
             }
@@ -145,6 +156,11 @@ impl Run {
         }
         let is_on_node = matches!(action, Action::PassSixtyDays | Action::ForgetHistory | Action::BackUpOrRestore);
         self.compare(if is_on_node { 0 } else { app }).await
+    }
+
+    async fn restart_node(&mut self, backup: Option<DirectoryCopy>) -> netabase::Result<DirectoryCopy> {
+        self.steps.retain(|step| self.world.has_copy(step.app));
+        self.world.restart_node(backup).await
     }
 
     fn set_clock(&self, app: usize) -> i64 {
@@ -185,6 +201,8 @@ impl Run {
         match action {
             Action::Insert | Action::Put | Action::Import => self.create(app, action, key, shown.is_some()).await?,
             Action::Edit => self.edit(app, key, shown).await?,
+            Action::InStep => self.write_in_step(app, key, shown).await?,
+            Action::Undo => self.undo(app).await?,
             Action::Restore => self.restore(app).await?,
             Action::RestoreFromTrash if key.is_note => {
                 let is_restored = self.world.apps[app].restore_from_trash(key, self.random.happens(500)).await?;
@@ -229,19 +247,23 @@ impl Run {
         Ok(())
     }
 
-    async fn edit(&mut self, app: usize, key: Key, shown: Option<Content>) -> Checked {
+    fn random_edit(&mut self, key: Key, shown: Option<&Content>) -> Edit {
         let id = self.next_id();
         let mut edit = Edit::default();
         match self.random.below(if key.is_note { 7 } else { 2 }) {
             0 => edit.title = Some(id),
             1 => edit.rank = Some(id),
             2 => edit.marks = [id].into(),
-            3 if shown.as_ref().is_some_and(|it| !it.words.is_empty()) => {
-                edit.erased = shown.as_ref().map(|it| pick(&mut self.random, &it.words));
+            3 if shown.is_some_and(|it| !it.words.is_empty()) => {
+                edit.erased = shown.map(|it| pick(&mut self.random, &it.words));
             }
             _ => edit.words = vec![id],
         }
+        edit
+    }
 
+    async fn edit(&mut self, app: usize, key: Key, shown: Option<Content>) -> Checked {
+        let edit = self.random_edit(key, shown.as_ref());
         let way = pick(&mut self.random, &[Way::Update, Way::Form, Way::Patch]);
         assert_eq!(self.world.apps[app].edit(key, &edit, way).await?, shown.is_some());
         if shown.is_some() {
@@ -321,10 +343,11 @@ impl Run {
 
     async fn back_up_or_restore(&mut self) -> Checked {
         let Some((backup, histories, last_id)) = self.backup.take() else {
-            self.backup = Some((self.world.restart_node(None).await?, self.histories[0].clone(), self.last_id));
+            let backup = self.restart_node(None).await?;
+            self.backup = Some((backup, self.histories[0].clone(), self.last_id));
             return Ok(());
         };
-        self.world.restart_node(Some(backup)).await?;
+        self.restart_node(Some(backup)).await?;
         sleep(Duration::from_secs(1)).await;
 
         // It depends on the apps what returns of the later changes.
@@ -360,7 +383,7 @@ impl Run {
                 let taken = own.take_unsent(&node, |kind| match decision {
                     Decision::Accept | Decision::VoidRemoval => true,
                     Decision::RefuseChange | Decision::RefuseRemoval => false,
-                    Decision::KeepOnlyRemovals => matches!(kind, Kind::Remove | Kind::Leave),
+                    Decision::KeepOnlyRemovals => matches!(kind, Kind::Remove | Kind::Leave | Kind::Retract),
                 });
                 if !matches!(decision, Decision::Accept | Decision::KeepOnlyRemovals) {
                     note(format_args!("  {key:?}: {decision:?}"));

@@ -201,7 +201,12 @@ fn the_rules_judge_the_reads_and_the_saves_of_an_editor() {
         let read = owner.json()?.read_open_text("letter", &key, "body", None).await?.expect("the letter exists");
         let edits = [TextEdit { range: 0..1, text: String::new() }];
         assert!(stranger.read_open_text("letter", &key, "body", Some(&read.characters)).await?.is_none());
-        assert!(stranger.save_open_text("letter", &key, "body", &read.characters, &edits, false).await.is_err());
+        assert!(
+            stranger
+                .save_open_text("letter", &key, "body", &read.characters, (edits.to_vec(), Vec::new()), false)
+                .await
+                .is_err()
+        );
 
         let mut editor = owner.open_text::<Letter>(1, |letter| &letter.body).await?.expect("the letter exists");
         editor.insert(7, " Too long.")?;
@@ -253,9 +258,11 @@ fn a_repeated_save_of_a_page_counts_once() {
 
         let edits = [TextEdit { range: 1..1, text: "x".into() }];
         let once = page.request_id([7; 16]);
-        once.save_open_text("note", &key, "body", &read.characters, &edits, false).await?;
-        let repeated = once.save_open_text("note", &key, "body", &read.characters, &edits, false).await?;
-        let read = page.read_open_text("note", &key, "body", Some(&repeated)).await?.expect("the note exists");
+        once.save_open_text("note", &key, "body", &read.characters, (edits.to_vec(), Vec::new()), false).await?;
+        let repeated =
+            once.save_open_text("note", &key, "body", &read.characters, (edits.to_vec(), Vec::new()), false).await?;
+        let read =
+            page.read_open_text("note", &key, "body", Some(&repeated.characters)).await?.expect("the note exists");
         assert_eq!(read.text, "axb");
         Ok(())
     });

@@ -35,7 +35,7 @@ pub use self::changes::Changes;
 pub use self::counter::Counter;
 pub use self::joined::Joined;
 use self::joined::{Encoded, JoinedField};
-pub use self::joined::{JoinedFields, OwnWrite};
+pub use self::joined::{Inverse, JoinedFields, OwnWrite};
 pub use self::joined_texts::{TextContributed, has_texts};
 pub(super) use self::parts::split;
 pub use self::parts::{changes_later_fields, has_later_fields, plain, record_hash, value_hash, without_stamp};
@@ -46,7 +46,8 @@ pub use self::shown::{as_changes, fills_later_fields, has_changes, shown_fields}
 #[cfg(feature = "testing")]
 pub use self::text::fuzz;
 pub use self::text::{
-    AnchoredEdits, Character, Draft, Edit as TextEdit, IdentifiedText, KnownCharacters, Text, line_breaks,
+    AnchoredEdits, Character, DeletedText, Deletion, Draft, DraftSave, Edit as TextEdit, IdentifiedText,
+    KnownCharacters, Text, line_breaks,
 };
 pub(super) use self::value::check_places;
 pub use self::value::{Update, forget_changes, update};

@@ -5,6 +5,7 @@ mod pruner;
 mod refused;
 mod texts;
 mod thread;
+mod undo_log;
 mod unsent;
 
 use std::fmt;
@@ -16,6 +17,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use self::pruner::{FreeBytes, Pruner};
 use self::thread::{Apply, CommitterThread, DiskRefusal, QUEUE_MAX, Request, RequestKind};
+pub use self::undo_log::UndoLog;
 pub(super) use self::unsent::Unsent;
 use super::basis::{Basis, RecordFacts};
 use super::checkpoint::META_CHECKPOINTS;
@@ -75,6 +77,8 @@ pub struct Author {
     pub rights: Rights,
     /// The version of the record type in its program, if the copy has a later one.
     pub older_version: Option<u8>,
+    /// Gets what an undo of the write needs.
+    pub undo_log: Option<UndoLog>,
 }
 
 pub(super) type PushResult = Result<PushOutcome>;
@@ -145,13 +149,11 @@ impl EventualRecords {
     ) -> Result<Outcome> {
         let _timer = self.writes.start();
         let vtable = self.catalog.record(write.record());
-        let mut writer = match vtable.map(|vtable| self.upgrades.convert(vtable, &mut write)).transpose() {
-            Ok(converted) => author.older_version.map(Writer::OlderProgram).or(converted.flatten()),
+        let older_version = author.older_version;
+        let writer = match vtable.map(|vtable| self.upgrades.convert(vtable, &basis, &mut write)).transpose() {
+            Ok(converted) => older_version.map(Writer::OlderProgram).or(converted.flatten()),
             Err(refusal) => return Ok(Err(refusal)),
         };
-        if basis.has_read() {
-            writer = writer.or_else(|| Writer::of_update(vtable?, write.value()?));
-        }
 
         let kind = if write.value().is_none() { RequestKind::Removal } else { RequestKind::Write };
         let pauses = Arc::clone(&self.pauses);
@@ -173,15 +175,14 @@ impl EventualRecords {
             let apply = |batch: &mut Batch<'_>| match (retried, &basis) {
                 (Some(id), _) => batch.retry_refused(id, write, store),
                 (None, Basis::Move { key, stored }) => {
-                    let source =
-                        MoveSource { record: write.record(), key, stored, older_version: author.older_version };
+                    let source = MoveSource { record: write.record(), key, stored, older_version };
                     batch.move_record(&source, |batch| store(batch, &basis, &write))
                 }
                 (None, _) => store(batch, &basis, &write),
             };
             if let Some(request) = request { batch.once(request, write_kind, apply) } else { apply(batch) }.map(Ok)
         };
-        self.result(self.queue(kind, |batch| batch.with_rights(author.rights, make)).await?).await?
+        self.result(self.queue(kind, |batch| batch.with_author(author, make)).await?).await?
     }
 
     /// Returns the facts of a record for a program with this version of its type. `None` if the key has never had one.
@@ -217,7 +218,7 @@ impl EventualRecords {
     /// Makes a step of a removal by query: see `Batch::remove_selected`.
     pub async fn remove_selected(
         &self,
-        rights: Rights,
+        author: Author,
         plan: Plan,
         vtable: RecordVtable,
         keys: Vec<Bytes>,
@@ -228,7 +229,7 @@ impl EventualRecords {
             Ok(()) => batch.remove_selected(&plan, &vtable, keys),
             Err(error) => Ok(Err(error)),
         };
-        self.result(self.queue(RequestKind::Removal, |batch| batch.with_rights(rights, remove)).await?).await?
+        self.result(self.queue(RequestKind::Removal, |batch| batch.with_author(author, remove)).await?).await?
     }
 
     /// Refuses the writes of apps and devices for this time from now, which replaces the time of an earlier call with this id.

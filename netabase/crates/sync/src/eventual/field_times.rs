@@ -1,9 +1,14 @@
 //! When each plain field of a record was last changed. A few further entries say what else is known about the write.
 
+mod encoding;
+mod undos;
+
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use self::undos::Undos;
+pub(super) use self::undos::{Ending, UndoId};
 use super::row::HybridTime;
 
 /// The first bytes of a hash of the name that a field had first.
@@ -32,22 +37,24 @@ impl FieldId {
     }
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FieldTimes {
     /// The time of all other fields, also of those that this program lacks.
     rest: HybridTime,
     changed: BTreeMap<FieldId, HybridTime>,
+    undos: Option<Box<Undos>>,
 }
 
 impl FieldTimes {
     /// Returns the times of a write that has set all fields.
     pub(super) fn all(time: HybridTime) -> Self {
-        FieldTimes { rest: time, changed: BTreeMap::new() }
+        FieldTimes { rest: time, changed: BTreeMap::new(), undos: None }
     }
 
     /// Returns the times for a tombstone, whose writer has `seen` a record with these.
     pub(super) fn of_removal(seen: &FieldTimes) -> Self {
-        let mut times = FieldTimes { rest: seen.rest, changed: [(FieldId::REMOVAL, HybridTime::default())].into() };
+        let mut times = FieldTimes::all(seen.rest).with_undos_of(seen).without_marks();
+        times.set(FieldId::REMOVAL, HybridTime::default());
         for field in seen.changed.keys().filter(|field| seen.is_changed(**field)) {
             times.set(field.in_tombstone(), seen.of(*field));
         }
@@ -61,7 +68,7 @@ impl FieldTimes {
 
     /// Returns the times that the writer of this tombstone has seen of the fields with these names.
     pub(super) fn seen_by_removal(&self, names: &[&str]) -> FieldTimes {
-        let mut seen = FieldTimes::all(self.rest);
+        let mut seen = FieldTimes::all(self.rest).with_withdrawals_of(self);
         for field in names.iter().map(|name| FieldId::named(name)).chain([FieldId::RETURN]) {
             if self.is_changed(field.in_tombstone()) {
                 seen.set(field, self.of(field.in_tombstone()));
@@ -72,12 +79,18 @@ impl FieldTimes {
 
     /// Returns whether the writer of this tombstone has missed a change with these times.
     pub(super) fn has_missed(&self, times: &FieldTimes) -> bool {
-        times.rest > self.rest || times.changed.keys().any(|field| times.of(*field) > self.of(field.in_tombstone()))
+        let is_missed = |field: &FieldId| times.standing(*field, self) > self.of(field.in_tombstone());
+        times.rest > self.rest || times.changed.keys().any(is_missed)
     }
 
     /// Returns whether a record with these times has each change of one with the other times, or a later one.
     pub(super) fn covers(&self, other: &FieldTimes) -> bool {
-        other.rest <= self.rest && other.changed.keys().all(|field| other.of(*field) <= self.of(*field))
+        other.rest <= self.rest && other.changed.keys().all(|field| other.standing(*field, self) <= self.of(*field))
+    }
+
+    /// Returns whether both differ at most in what undos need.
+    pub(super) fn has_times_of(&self, other: &FieldTimes) -> bool {
+        (self.rest, &self.changed) == (other.rest, &other.changed)
     }
 
     /// Returns when the record was last restored.
@@ -123,11 +136,12 @@ impl FieldTimes {
 
     pub(super) fn set(&mut self, field: FieldId, time: HybridTime) {
         self.changed.insert(field, time);
+        self.drop_marks(field);
     }
 
     /// Returns the times after a change to each field with one of these names.
     pub(super) fn with_all(mut self, names: &[&str], time: HybridTime) -> Self {
-        self.changed.extend(names.iter().map(|name| (FieldId::named(name), time)));
+        names.iter().for_each(|name| self.set(FieldId::named(name), time));
         self
     }
 
@@ -148,29 +162,31 @@ impl FieldTimes {
     /// Returns the times without those of the fields that have none of these names. None is later than `last`.
     pub(super) fn within(&self, names: &[&str], last: HybridTime) -> FieldTimes {
         let kept = names.iter().map(|name| FieldId::named(name)).chain([FieldId::RETURN, FieldId::REPLACED]);
-        let changed = kept.filter_map(|field| Some((field, *self.changed.get(&field)?))).collect();
-        FieldTimes { rest: self.rest, changed }.until(last)
+        let changed: BTreeMap<_, _> = kept.filter_map(|field| Some((field, *self.changed.get(&field)?))).collect();
+        let times = FieldTimes { rest: self.rest, changed: changed.clone(), undos: self.undos.clone() };
+        times.keeping_marks(|field| changed.contains_key(&field), last).with_ending(Ending::Final).until(last)
     }
 
     /// Returns the same times, but none that is later than `last`.
     pub(super) fn until(&self, last: HybridTime) -> FieldTimes {
         let changed = self.changed.iter().map(|(field, time)| (*field, last.min(*time))).collect();
-        FieldTimes { rest: self.rest.min(last), changed }
+        FieldTimes { rest: self.rest.min(last), changed, undos: self.undos.clone() }.keeping_marks(|_| true, last)
     }
 
-    /// Returns the later time of each field.
+    /// Returns the time of the winner of each field.
     pub(super) fn join(&self, other: &FieldTimes) -> FieldTimes {
         let rest = self.rest.max(other.rest);
         let fields = self.changed.keys().chain(other.changed.keys());
-        let times = fields.map(|field| (*field, self.of(*field).max(other.of(*field))));
-        let joined = FieldTimes { rest, changed: times.filter(|(_, time)| *time > rest).collect() };
+        let times = fields.map(|field| (*field, if other.wins(*field, self) { other } else { self }.of(*field)));
+        let changed = times.filter(|(_, time)| *time > rest).collect();
+        let joined = FieldTimes { rest, changed, undos: self.joined_undos(other) };
         joined.with_replaced(self.replaced().max(other.replaced()))
     }
 
     /// The approximate size in a message.
     pub(super) fn bytes(&self) -> usize {
         const FIELD_BYTES: usize = 13;
-        FIELD_BYTES * (1 + self.changed.len())
+        FIELD_BYTES * (1 + self.changed.len()) + self.undos().bytes()
     }
 }
 
@@ -191,7 +207,8 @@ mod tests {
     #[test]
     fn stored_seen_times_stay_valid() {
         let field = FieldId([0, 0, 0, 3]);
-        let changed_at = |time| FieldTimes { rest: HybridTime(3), changed: [(field, HybridTime(time))].into() };
+        let changed_at =
+            |time| FieldTimes { changed: [(field, HybridTime(time))].into(), ..FieldTimes::all(HybridTime(3)) };
         let removal: FieldTimes = codec::decode(&[3, 2, 0, 0, 0, 1, 0, 0, 0, 0, 3, 5]).expect("field times");
 
         assert_eq!(removal, FieldTimes::of_removal(&changed_at(5)));

@@ -44,6 +44,7 @@ mod scopes;
 mod stored;
 mod tombstones;
 mod trash_pages;
+mod undo;
 mod versions;
 mod writes;
 
@@ -89,6 +90,7 @@ pub(super) use self::stored::{stored_contribution, stored_times};
 pub use self::tombstones::keep_tombstones;
 pub(super) use self::tombstones::tombstones_kept;
 pub use self::trash_pages::{TrashPage, TrashQuery, TrashedRecord};
+pub(super) use self::undo::Undoable;
 pub(super) use self::versions::load_unread;
 use self::versions::{
     Conversion, META_MARKED, apply_next_fates, begin_conversion, can_be_stuck, convert_rows, log_stuck,
@@ -357,7 +359,8 @@ impl LocalCopy {
     /// Starts a batch whose writes are made at this time.
     pub(super) fn begin_at(&mut self, now_ms: u64) -> Batch<'_> {
         let draft = CopyDraft::new(self.store.draft(), &self.program, &mut self.rounds, now_ms);
-        let parts = Parts { draft, writes: &mut self.writes, merges: &mut self.merges, own: &mut self.own };
+        let parts =
+            Parts { draft, writes: &mut self.writes, merges: &mut self.merges, own: &mut self.own, recorder: None };
         Batch::new(parts, &mut self.fetching, &mut self.subscriber)
     }
 

@@ -72,7 +72,7 @@ mod write_refusal;
 pub use self::adopt::adopt_records;
 pub use self::audit::Audit;
 pub use self::basis::{Basis, RecordFacts, RecordIdentity};
-pub use self::committer::{Author, EventualRecords};
+pub use self::committer::{Author, EventualRecords, UndoLog};
 pub use self::copy_status::CopyStatus;
 pub use self::events::{SyncEvent, SyncEvents};
 pub use self::local_copy::{

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use super::Basis;
 use crate::command::{Refusal, Write};
 use crate::schema::evolution::{self, Choice, Upgrade, Writer};
 use crate::schema::{RecordId, RecordVtable, ValueVersion};
@@ -19,7 +20,18 @@ impl Upgrades {
     }
 
     /// Converts a put to the active version, if `evolution` chooses that. Returns its writer then.
-    pub(super) fn convert(&self, vtable: &RecordVtable, write: &mut Write) -> Result<Option<Writer>, Refusal> {
+    pub(super) fn convert(
+        &self,
+        vtable: &RecordVtable,
+        basis: &Basis,
+        write: &mut Write,
+    ) -> Result<Option<Writer>, Refusal> {
+        let converted = self.convert_value(vtable, write)?;
+        let updated = write.value().filter(|_| basis.has_read());
+        Ok(converted.or_else(|| Writer::of_update(vtable, updated?)))
+    }
+
+    fn convert_value(&self, vtable: &RecordVtable, write: &mut Write) -> Result<Option<Writer>, Refusal> {
         let (Write::Put { record, value } | Write::Insert { record, value }) = write else { return Ok(None) };
         let record = *record;
         let Some(upgrade) = self.0.get().and_then(|source| source(record)) else { return Ok(None) };

@@ -159,7 +159,7 @@ impl JsonRecords {
         self.trash_of("restore_from_trash", record_type)?.restore(record_type.key(key)?).await
     }
 
-    fn trash_of(&self, call: &'static str, record_type: RecordType<'_>) -> Result<Trash> {
+    pub(in crate::handle::json) fn trash_of(&self, call: &'static str, record_type: RecordType<'_>) -> Result<Trash> {
         let has_merged_fields = record_type.newest()?.has_merged_fields();
         Ok(Trash { origin: self.origin(call)?, record_type: record_type.stored_type(), has_merged_fields })
     }

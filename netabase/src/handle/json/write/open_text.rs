@@ -2,6 +2,8 @@
 //! another tab may have the connection by then.
 
 use data_encoding::BASE64;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::error::Result;
@@ -9,7 +11,7 @@ use crate::eventual::TextField;
 use crate::handle::editor::{Refreshed, StoredText, TextSource};
 use crate::handle::json::{JsonRecords, invalid};
 use crate::schema::codec;
-use crate::schema::merge::TextEdit;
+use crate::schema::merge::{DeletedText, Deletion, DraftSave, TextEdit};
 
 #[doc(hidden)]
 #[derive(Debug)]
@@ -20,6 +22,27 @@ pub struct PageText {
     pub characters: String,
     /// The text of the last call, and the edits of others since. `None` for the first read, and for another record under the key.
     pub since: Option<(String, Vec<TextEdit>)>,
+}
+
+/// Text that a page has deleted. It sends a part of it back when an undo brings that back.
+#[doc(hidden)]
+#[derive(Debug, Serialize, Deserialize)]
+#[allow(unreachable_pub, reason = "its one user need not name it")]
+pub struct PageDeletion {
+    text: String,
+    /// `None` if the characters are unknown.
+    deletion: Option<String>,
+    /// The characters of the deletion before this part.
+    skipped: u64,
+}
+
+#[doc(hidden)]
+#[derive(Debug, Serialize)]
+#[allow(unreachable_pub, reason = "its one user need not name it")]
+pub struct PageSaved {
+    /// For the next call.
+    pub characters: String,
+    deleted: Vec<PageDeletion>,
 }
 
 /// Only `netabase-javascript` calls these.
@@ -34,7 +57,7 @@ impl JsonRecords {
         characters: Option<&str>,
     ) -> Result<Option<PageText>> {
         let source = self.text_source(record_type, key, field)?;
-        let Some(mut stored) = characters.map(decode).transpose()? else {
+        let Some(mut stored) = characters.map(decode::<StoredText>).transpose()? else {
             return StoredText::read(&source).await?.map(|stored| page_text(&stored, None)).transpose();
         };
 
@@ -46,24 +69,29 @@ impl JsonRecords {
         }
     }
 
-    /// Returns the characters after these edits. `is_retry` says that a call with the same ones had an unknown outcome.
+    /// `returning` has the `PageDeletion`s that the edits insert. `is_retry` says that a call with the same ones had an unknown outcome.
     pub async fn save_open_text(
         &self,
         record_type: &str,
         key: &Value,
         field: &str,
         characters: &str,
-        edits: &[TextEdit],
+        (edits, returning): (Vec<TextEdit>, Vec<Value>),
         is_retry: bool,
-    ) -> Result<String> {
-        let mut stored = decode(characters)?;
+    ) -> Result<PageSaved> {
+        let mut stored: StoredText = decode(characters)?;
         let source = self.text_source(record_type, key, field)?;
         let shown = Value::from_iter(edits.iter().map(|edit| json!([edit.range.start, edit.range.end, edit.text])));
         let request = self.for_call("save_open_text", &[key, &json!(field), &shown])?.request;
-        if !(is_retry && stored.confirm(&source, edits).await?) {
-            stored.save(&source, request, edits).await?;
+
+        let save = DraftSave { edits, returning: returning.into_iter().map(returning_text).collect::<Result<_>>()? };
+        let mut deleted = Vec::new();
+        if !(is_retry && stored.confirm(&source, &save).await?) {
+            for DeletedText { text, deletion } in stored.save(&source, request, &save).await? {
+                deleted.push(PageDeletion { text, deletion: deletion.as_ref().map(encode).transpose()?, skipped: 0 });
+            }
         }
-        encode(&stored)
+        Ok(PageSaved { characters: encode(&stored)?, deleted })
     }
 
     fn text_source(&self, record_type: &str, key: &Value, field: &str) -> Result<TextSource> {
@@ -83,11 +111,18 @@ fn page_text(stored: &StoredText, since: Option<(String, Vec<TextEdit>)>) -> Res
     Ok(PageText { text: stored.as_str().to_owned(), characters: encode(stored)?, since })
 }
 
-fn encode(stored: &StoredText) -> Result<String> {
-    codec::encode(stored).map(|bytes| BASE64.encode(&bytes)).map_err(|error| invalid(error.to_string()))
+fn returning_text(part: Value) -> Result<(Deletion, String)> {
+    let PageDeletion { text, deletion, skipped } =
+        serde_json::from_value(part).map_err(|error| invalid(error.to_string()))?;
+    let deletion: Deletion = decode(&deletion.unwrap_or_default())?;
+    Ok((deletion.after(skipped), text))
 }
 
-fn decode(characters: &str) -> Result<StoredText> {
+fn encode(state: &impl Serialize) -> Result<String> {
+    codec::encode(state).map(|bytes| BASE64.encode(&bytes)).map_err(|error| invalid(error.to_string()))
+}
+
+fn decode<T: DeserializeOwned>(characters: &str) -> Result<T> {
     let stored = BASE64.decode(characters.as_bytes()).ok().and_then(|bytes| codec::decode(&bytes).ok());
     stored.ok_or_else(|| invalid("the characters of the editor are damaged: open the text again".to_owned()))
 }

@@ -7,11 +7,12 @@ use super::check::Checked;
 use crate::cluster::Window;
 use crate::command::{RequestId, Write, WriteRequest};
 use crate::error::Result;
-use crate::eventual::{Basis, EventualRecords};
+use crate::eventual::{Basis, EventualRecords, UndoLog};
 use crate::handle::json::{JsonRecords, RecordType, invalid};
 use crate::handle::pipeline::run_all;
 use crate::handle::save::Target as _;
 use crate::handle::undo::{Token, read_with_token};
+use crate::handle::undo_step::{check_undoable, undo_logged};
 use crate::handle::{Receipt, RemovedRecord};
 use crate::schema::{RecordId, codec};
 
@@ -41,6 +42,17 @@ impl JsonRecords {
     pub fn numbered_request_id(&self, id: [u8; 16]) -> JsonRecords {
         let request = WriteRequest { is_numbered: true, ..WriteRequest::new(RequestId(id)) };
         JsonRecords { request: Some(request), ..self.clone() }
+    }
+
+    /// Like `Netabase::undo_step`, for the writes to one record type.
+    pub fn undo_step(&self, record_type: &str) -> Result<JsonRecords> {
+        check_undoable(&self.origin("undo_step")?, self.record_type(record_type)?.vtable)?;
+        Ok(JsonRecords { undo_log: Some(UndoLog::default()), ..self.clone() })
+    }
+
+    /// Undoes the writes of such a step.
+    pub async fn undo_writes(&self) -> Result<bool> {
+        undo_logged(self.origin("undo")?).await
     }
 
     /// Like `take_record`, but leaves the removal to the caller, which gives it a request id.

@@ -110,6 +110,8 @@ impl Joined<Counter> for JoinedCounter {
     type Contribution = i64;
     /// The sum of all contributions.
     type Fold = i128;
+    /// What the write has added.
+    type Inverse = i64;
 
     fn receive(&mut self, writer: u64, added: i64) {
         self.sum += i128::from(added) - i128::from(self.contributions.insert(writer, added).unwrap_or(0));
@@ -117,6 +119,14 @@ impl Joined<Counter> for JoinedCounter {
 
     fn contribute(&mut self, written: &Counter, write: OwnWrite) -> i64 {
         self.contributions.get(&write.writer).unwrap_or(&0).saturating_add(written.added)
+    }
+
+    fn contribute_undoably(&mut self, written: &Counter, write: OwnWrite) -> (i64, i64) {
+        (self.contribute(written, write), written.added)
+    }
+
+    fn withdraw(&mut self, added: i64, write: OwnWrite) -> i64 {
+        self.contribute(&Counter::from(added.saturating_neg()), write)
     }
 
     fn value(&mut self) -> Counter {

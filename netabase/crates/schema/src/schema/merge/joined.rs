@@ -32,6 +32,8 @@ pub trait Joined<F>: Default + Send + 'static {
     type Contribution: Default + Serialize + DeserializeOwned;
     /// What later contributions of other writers need of the earlier ones.
     type Fold: Serialize + DeserializeOwned;
+    /// What the undo of one write needs.
+    type Inverse: Serialize + DeserializeOwned;
 
     fn encode(contribution: &mut Self::Contribution) -> Result<Bytes, String> {
         encode(contribution)
@@ -57,6 +59,12 @@ pub trait Joined<F>: Default + Send + 'static {
     /// Returns the contribution of a writer with the changes in `written`, which must fit. The caller must pass it to `receive`.
     fn contribute(&mut self, written: &F, write: OwnWrite) -> Self::Contribution;
 
+    /// Like `contribute`, for a write that may be undone.
+    fn contribute_undoably(&mut self, written: &F, write: OwnWrite) -> (Self::Contribution, Self::Inverse);
+
+    /// Returns the contribution with which an earlier write no longer counts. That may have had another writer.
+    fn withdraw(&mut self, inverse: Self::Inverse, write: OwnWrite) -> Self::Contribution;
+
     /// Returns whether the contribution of a writer refers to a change that another one has not made yet. It would take effect
     /// when that change arrives. No contribution may be folded.
     fn refers_ahead(&self, _writer: u64, _last_sequence: LastSequence<'_>) -> bool {
@@ -65,6 +73,10 @@ pub trait Joined<F>: Default + Send + 'static {
 
     /// Returns the value to which all contributions add up.
     fn value(&mut self) -> F;
+
+    fn can_fold(&self) -> bool {
+        true
+    }
 
     /// Folds all contributions. `writers` has their writers, in ascending order.
     fn fold(&mut self, writers: &[u64]) -> Self::Fold;
@@ -98,6 +110,11 @@ pub trait JoinedField: Any + Send {
     /// Also receives the new contribution.
     fn contribute(&mut self, written: &[u8], write: OwnWrite) -> Result<Bytes, String>;
 
+    /// Does the same, and also returns the inverse.
+    fn contribute_undoably(&mut self, written: &[u8], write: OwnWrite) -> Result<(Bytes, Bytes), String>;
+
+    fn withdraw(&mut self, inverse: &[u8], write: OwnWrite) -> Result<Bytes, String>;
+
     fn refers_ahead(&self, writer: u64, last_sequence: LastSequence<'_>) -> bool;
 
     fn value(&mut self) -> Result<Bytes, String>;
@@ -112,6 +129,27 @@ pub trait JoinedField: Any + Send {
 }
 
 pub(super) struct Encoded<F: Merge>(pub(super) F::Joined);
+
+impl<F: Merge> Encoded<F> {
+    fn fitting(&mut self, written: &[u8]) -> Result<F, String> {
+        let written = decode_field(written)?;
+        if !self.0.fits(&written) {
+            return Err("its edits are those of another text than the stored one".to_owned());
+        }
+        Ok(written)
+    }
+
+    /// Receives a contribution of this copy, and returns its bytes.
+    fn receive_own(
+        &mut self,
+        write: OwnWrite,
+        mut contribution: <F::Joined as Joined<F>>::Contribution,
+    ) -> Result<Bytes, String> {
+        let encoded = F::Joined::encode(&mut contribution)?;
+        self.0.receive(write.writer, contribution);
+        Ok(encoded)
+    }
+}
 
 impl<F: Merge> JoinedField for Encoded<F> {
     fn receive(&mut self, writer: u64, contribution: &[u8]) -> Result<(), String> {
@@ -140,14 +178,20 @@ impl<F: Merge> JoinedField for Encoded<F> {
     }
 
     fn contribute(&mut self, written: &[u8], write: OwnWrite) -> Result<Bytes, String> {
-        let written = decode_field(written)?;
-        if !self.0.fits(&written) {
-            return Err("its edits are those of another text than the stored one".to_owned());
-        }
-        let mut contribution = self.0.contribute(&written, write);
-        let encoded = F::Joined::encode(&mut contribution)?;
-        self.0.receive(write.writer, contribution);
-        Ok(encoded)
+        let written = self.fitting(written)?;
+        let contribution = self.0.contribute(&written, write);
+        self.receive_own(write, contribution)
+    }
+
+    fn contribute_undoably(&mut self, written: &[u8], write: OwnWrite) -> Result<(Bytes, Bytes), String> {
+        let written = self.fitting(written)?;
+        let (contribution, inverse) = self.0.contribute_undoably(&written, write);
+        Ok((self.receive_own(write, contribution)?, encode(&inverse)?))
+    }
+
+    fn withdraw(&mut self, inverse: &[u8], write: OwnWrite) -> Result<Bytes, String> {
+        let contribution = self.0.withdraw(decode(inverse)?, write);
+        self.receive_own(write, contribution)
     }
 
     fn refers_ahead(&self, writer: u64, last_sequence: LastSequence<'_>) -> bool {
@@ -159,6 +203,9 @@ impl<F: Merge> JoinedField for Encoded<F> {
     }
 
     fn fold(&mut self, writers: &[u64]) -> Result<Bytes, String> {
+        if !self.0.can_fold() {
+            return Err("an undo may need the single contributions".to_owned());
+        }
         encode(&self.0.fold(writers))
     }
 
@@ -174,6 +221,9 @@ impl<F: Merge> JoinedField for Encoded<F> {
         self.0.forget_fold();
     }
 }
+
+/// What the undo of one write needs, for each merged field.
+pub struct Inverse(Vec<Bytes>);
 
 /// The contributions to all merged fields of a record. Each one has an encoded part for each field.
 pub struct JoinedFields(pub(super) Vec<Box<dyn JoinedField>>);
@@ -201,14 +251,39 @@ impl JoinedFields {
     /// no changes. After an error, `self` must be dropped.
     pub fn contribute(&mut self, value: &[u8], write: OwnWrite) -> Result<Option<Bytes>, String> {
         catch_panic(|| {
-            let written = parts::merged_parts(value, self.0.len())?;
-            let mut is_changed = false;
-            for (field, written) in self.0.iter().zip(&written) {
-                is_changed |= field.is_changed(written)?;
-            }
+            let Some(written) = self.changed_parts(value)? else { return Ok(None) };
             let parts = self.0.iter_mut().zip(&written).map(|(field, written)| field.contribute(written, write));
-            is_changed.then(|| encode(&parts.collect::<Result<Vec<Bytes>, String>>()?)).transpose()
+            encode(&parts.collect::<Result<Vec<Bytes>, String>>()?).map(Some)
         })
+    }
+
+    /// Like `contribute`, for a write that may be undone.
+    pub fn contribute_undoably(&mut self, value: &[u8], write: OwnWrite) -> Result<Option<(Bytes, Inverse)>, String> {
+        catch_panic(|| {
+            let Some(written) = self.changed_parts(value)? else { return Ok(None) };
+            let both =
+                self.0.iter_mut().zip(&written).map(|(field, written)| field.contribute_undoably(written, write));
+            let (parts, inverses): (Vec<Bytes>, _) = both.collect::<Result<_, String>>()?;
+            Ok(Some((encode(&parts)?, Inverse(inverses))))
+        })
+    }
+
+    /// Undoes such a write, and returns the new contribution of the writer. After an error, `self` must be dropped.
+    pub fn withdraw(&mut self, Inverse(inverses): &Inverse, write: OwnWrite) -> Result<Bytes, String> {
+        catch_panic(|| {
+            let parts = self.0.iter_mut().zip(inverses).map(|(field, inverse)| field.withdraw(inverse, write));
+            encode(&parts.collect::<Result<Vec<Bytes>, String>>()?)
+        })
+    }
+
+    /// Returns the merged fields of a value, unless none of them has a change.
+    fn changed_parts(&self, value: &[u8]) -> Result<Option<Vec<Bytes>>, String> {
+        let written = parts::merged_parts(value, self.0.len())?;
+        let mut is_changed = false;
+        for (field, written) in self.0.iter().zip(&written) {
+            is_changed |= field.is_changed(written)?;
+        }
+        Ok(is_changed.then_some(written))
     }
 
     /// See [`Joined::refers_ahead`].

@@ -1,6 +1,7 @@
 //! A set that all nodes can change at the same time.
 
 mod joined;
+mod undoable;
 
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet, btree_set};

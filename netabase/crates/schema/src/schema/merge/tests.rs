@@ -1,5 +1,7 @@
 //! The merged types without records and nodes.
 
+mod undos;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
@@ -24,7 +26,7 @@ fn merged<F: Merge>(changes: impl IntoIterator<Item = F>) -> F {
 pub(super) fn store<F: Merge>(joined: &mut F::Joined, written: &F, writer: u64, sequence: u64) -> Bytes {
     let mut contribution = joined.contribute(written, OwnWrite { writer, sequence });
     let encoded = F::Joined::encode(&mut contribution).expect("it can be encoded");
-    assert_eq!(super::encode(&contribution).as_ref(), Ok(&encoded), "ad177f5b has these bytes");
+    assert!(super::encode(&contribution).is_ok_and(|it| encoded.starts_with(&it)), "ad177f5b has these bytes");
     joined.receive(writer, contribution);
     encoded
 }

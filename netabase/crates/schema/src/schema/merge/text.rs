@@ -4,6 +4,7 @@ mod ancestors;
 mod anchored;
 mod characters;
 mod contribution;
+mod deleted;
 mod draft;
 mod edit;
 mod encoding;
@@ -16,6 +17,7 @@ mod keystrokes;
 pub mod line_breaks;
 mod order;
 mod ranges;
+mod returns;
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -28,6 +30,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use self::anchored::AnchoredEdits;
 pub use self::contribution::Character;
+pub use self::deleted::{DeletedText, Deletion, DraftSave};
 pub use self::draft::Draft;
 pub use self::edit::Edit;
 pub use self::identified::{IdentifiedText, KnownCharacters};

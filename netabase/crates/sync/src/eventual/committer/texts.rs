@@ -37,8 +37,9 @@ impl EventualRecords {
         let TextField { record, ref key, .. } = save.field;
         let Some(vtable) = self.catalog.record(record) else { return Ok(Ok(TextSaved::NoRecord)) };
         let upgrades = self.upgrades.clone();
-        let check_version =
-            move |value: &Bytes| upgrades.convert(vtable, &mut Write::Put { record, value: value.clone() }).map(drop);
+        let check_version = move |value: &Bytes| {
+            upgrades.convert(vtable, &Basis::Nothing, &mut Write::Put { record, value: value.clone() }).map(drop)
+        };
 
         let write_to_key = Write::Remove { record, key: key.clone() };
         let pauses = Arc::clone(&self.pauses);

@@ -9,7 +9,6 @@ use super::device::corrected_forms::correct_form;
 use super::device::decisions::settle;
 use super::device::doubts::{end_doubt, note_cluster};
 use super::device::download::{compare_names, receive_scope};
-use super::device::edited::noting_edits;
 use super::device::kept::{Retry, restore_kept, restore_record_of};
 use super::device::kept_times::KeptTimes;
 use super::device::later_writes::{add_later_fields, fetch_unknown_forms, note_forms, note_gaps, show_form};
@@ -28,14 +27,16 @@ use super::rights::{Rights, User};
 use super::scopes::{UploadRules, decide};
 use super::tombstones::{drop_tombstones, tombstones_kept};
 use super::trash_pages::{TrashPage, TrashQuery, trash_page};
-use super::versions::{complete_write, erase_removed_values};
+use super::undo::{Recorder, Undoable, undo};
+use super::versions::erase_removed_values;
 use crate::command::{Applied, Outcome, Refusal, Write, WriteRequest};
 use crate::error::{Error, Result};
 use crate::eventual::layout::WriteKind;
 use crate::eventual::message::Page;
 use crate::eventual::row::{Row, Vector, WritePosition};
 use crate::eventual::scopes::{Decided, EarlierForms, Refused, ScopeId, ScopeNames, ScopePage, Upload};
-use crate::eventual::{Basis, TextField, TextOutcome, TextRead, TextSave, TextSaved, layout};
+use crate::eventual::upgrades::Upgrades;
+use crate::eventual::{Author, Basis, TextField, TextOutcome, TextRead, TextSave, TextSaved, layout};
 use crate::network::ClusterId;
 use crate::schema::evolution::Writer;
 use crate::schema::{Plan, RecordVtable};
@@ -56,7 +57,7 @@ impl<'c> Batch<'c> {
 
     /// Publishes the changes to readers, if there are any, and returns the writes of this node.
     pub(in crate::eventual) fn install(self) -> Result<Vec<Row>> {
-        let Parts { mut draft, writes, merges, own } = self.parts;
+        let Parts { mut draft, writes, merges, own, .. } = self.parts;
         merges.join_changed(&mut draft, writes)?;
 
         if draft.is_changed() {
@@ -73,6 +74,16 @@ impl<'c> Batch<'c> {
         self.user = User::new(rights);
         let changed = change(self);
         self.user = User::default();
+        changed
+    }
+
+    /// Makes a change for its author, and adds its writes to the undo log of that one.
+    pub(in crate::eventual) fn with_author<T>(&mut self, author: Author, change: impl FnOnce(&mut Self) -> T) -> T {
+        self.parts.recorder = author.undo_log.as_ref().map(|_| Recorder::default());
+        let changed = self.with_rights(author.rights, change);
+        if let Some((log, recorder)) = author.undo_log.zip(self.parts.recorder.take()) {
+            log.add(recorder.into_writes());
+        }
         changed
     }
 
@@ -103,24 +114,21 @@ impl<'c> Batch<'c> {
     }
 
     pub(in crate::eventual) fn write(&mut self, basis: &Basis, write: &Write) -> Result<Outcome> {
-        if let Some(refusal) = Refusal::of_check(write, self.parts.draft.program().catalog()) {
-            // The message may quote a stored field that an older client lacks, so the rules come first.
-            let is_allowed = self.user.may_write(&self.parts.draft, write)?;
-            return Ok(Err(if is_allowed { refusal } else { Refusal::NotAllowed { record: write.record() } }));
-        }
-        noting_edits(&mut self.parts, write, |parts| own_writes::write(parts, &self.user, basis, write))
+        own_writes::write(&mut self.parts, &self.user, basis, write)
     }
 
-    /// Does the same for an author that has not seen all fields.
     pub(in crate::eventual) fn write_in_part(&mut self, by: Writer, basis: &Basis, write: &Write) -> Result<Outcome> {
-        let Parts { draft, writes, merges, .. } = &mut self.parts;
-        merges.join_replaced(draft, writes, write)?;
-        match complete_write(draft, by, basis, write)? {
-            Ok(write) => self.write(basis, &write),
-            // The reason must not tell a user about a record that the rules protect.
-            _ if !self.user.may_write(draft, write)? => Ok(Err(Refusal::NotAllowed { record: write.record() })),
-            Err(refusal) => Ok(Err(refusal)),
+        own_writes::write_in_part(&mut self.parts, &self.user, by, basis, write)
+    }
+
+    pub(in crate::eventual) fn undo(&mut self, upgrades: &Upgrades, write: &Undoable) -> Result<Result<bool>> {
+        for removal in write.removals() {
+            if let Some(error) = self.scope_error(&Basis::Nothing, &removal)? {
+                return Ok(Err(error));
+            }
         }
+        let outcome = undo(&mut self.parts, upgrades, write)?;
+        Ok(outcome.map_err(|refusal| refusal.into_error(self.parts.draft.program().catalog())))
     }
 
     /// Removes a record if `insert` stores it under another key.

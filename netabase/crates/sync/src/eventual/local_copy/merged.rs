@@ -10,6 +10,7 @@
 //! | live | live | the save of an editor: only the next contribution | `editors.rs` |
 //! | live | in the trash | a *fate* that states what the remover has seen. All rows of the record stay | `trash.rs`, `fate.rs` |
 //! | in the trash | live | any change that the remover has not seen, such as a restore. That needs no further write | `verdict.rs` |
+//! | in the trash | live | an undo: a fate that withdraws the removal | `trash.rs` |
 //! | in the trash | purged | a node, after 30 days: a tombstone replaces the plain fields, and the contributions are dropped | `trash.rs`, `generations.rs` |
 //! | in the trash | erased | `forget_history`, which purges it, and replaces the contributions by *blanks* | `erasure.rs` |
 //! | any but live | live | a new record, in the next *epoch*. A copy that still shows the old one hands it to its app | `beginning.rs`, `overruled.rs` |
@@ -28,6 +29,7 @@ mod generations;
 mod join;
 mod later_values;
 mod merges;
+mod open_record;
 mod overruled;
 mod own_fates;
 mod plain_write;
@@ -42,7 +44,7 @@ pub(super) use self::deleted_text::{ChangedRecords, drop_deleted_text, drop_rest
 pub(in crate::eventual) use self::editors::record_version;
 pub(super) use self::editors::{read_text, save_text};
 pub(super) use self::erasure::{continues_erased, erase_next, erases_shown_part, prepare_blank};
-pub(super) use self::fate::{FATE, Fate, Removal, is_fate};
+pub(super) use self::fate::{Cause, FATE, Fate, Removal, is_fate};
 pub(super) use self::fields::{combination, known_times, time_after_both, times_after, times_of, valid_times};
 pub(super) use self::folds::Folds;
 pub(in crate::eventual) use self::generations::returned_records;
@@ -53,9 +55,12 @@ pub(super) use self::join::Join;
 pub(super) use self::later_values::has_later_values;
 pub use self::merges::MERGED_BYTES_MAX;
 pub(super) use self::merges::{CONTRIBUTION_BYTES_MAX, Merges, changes_fates, check_growth, check_size};
+pub(super) use self::open_record::withdraw_changes;
 pub(super) use self::overruled::{hand_over_overruled, overruled_records};
 pub(super) use self::own_fates::store_fate;
 pub(super) use self::plain_write::PlainWrite;
-pub(super) use self::trash::{Trashed, follow_removal, move_to_trash, purge, purge_if_old, repeat_removal};
+pub(super) use self::trash::{
+    Trashed, follow_removal, move_to_trash, purge, purge_if_old, repeat_removal, withdraw_removal,
+};
 pub(super) use self::verdict::{Life, Verdict};
 pub(super) use self::write::write_merged;

@@ -2,26 +2,56 @@
 
 use bytes::Bytes;
 
+use super::device::edited::noting_edits;
 use super::device::later_writes::LaterWrite;
 use super::draft::CopyDraft;
 use super::effect::Effect;
-use super::merged::{PlainWrite, move_to_trash, times_after, write_merged};
+use super::merged::{Cause, PlainWrite, move_to_trash, times_after, write_merged};
 use super::own_writers::next_time;
 use super::parts::Parts;
 use super::rights::User;
 use super::scopes::CopyRole;
 use super::stored::{stored_times, stored_value};
-use super::versions::{count_unread, name_program, refuse_unread, stuck_mark, times_of_whole_restore};
+use super::undo::{Recorder, recording};
+use super::versions::{complete_write, count_unread, name_program, refuse_unread, stuck_mark, times_of_whole_restore};
 use crate::command::{Applied, Outcome, Refusal, Write};
 use crate::error::Result;
 use crate::eventual::Basis;
 use crate::eventual::field_times::FieldTimes;
 use crate::eventual::row::{Content, CurrentWrite, HybridTime, Row};
 use crate::schema::RecordId;
+use crate::schema::evolution::Writer;
 use crate::storage::as_written;
 
 /// Applies a write of this node.
 pub(super) fn write(parts: &mut Parts<'_>, user: &User, basis: &Basis, write: &Write) -> Result<Outcome> {
+    if let Some(refusal) = Refusal::of_check(write, parts.draft.program().catalog()) {
+        // The message may quote a stored field that an older client lacks, so the rules come first.
+        let is_allowed = user.may_write(&parts.draft, write)?;
+        return Ok(Err(if is_allowed { refusal } else { Refusal::NotAllowed { record: write.record() } }));
+    }
+    noting_edits(parts, write, |parts| recording(parts, basis, write, |parts| write_checked(parts, user, basis, write)))
+}
+
+/// Does the same for an author that has not seen all fields.
+pub(super) fn write_in_part(
+    parts: &mut Parts<'_>,
+    user: &User,
+    by: Writer,
+    basis: &Basis,
+    partial: &Write,
+) -> Result<Outcome> {
+    let Parts { draft, writes, merges, .. } = parts;
+    merges.join_replaced(draft, writes, partial)?;
+    match complete_write(draft, by, basis, partial)? {
+        Ok(complete) => write(parts, user, basis, &complete),
+        // The reason must not tell a user about a record that the rules protect.
+        _ if !user.may_write(draft, partial)? => Ok(Err(Refusal::NotAllowed { record: partial.record() })),
+        Err(refusal) => Ok(Err(refusal)),
+    }
+}
+
+fn write_checked(parts: &mut Parts<'_>, user: &User, basis: &Basis, write: &Write) -> Result<Outcome> {
     parts.merges.join_replaced(&mut parts.draft, parts.writes, write)?;
 
     // Without a key, the write is refused later.
@@ -92,7 +122,9 @@ pub(super) fn write_unmerged(parts: &mut Parts<'_>, basis: &Basis, write: &Write
     let is_merged = draft.program().merged_fields(record).is_some();
     let plain = replaced.as_ref().filter(|_| is_merged).and_then(|write| PlainWrite::of_stored(draft.rows(), write));
     if let Some(plain) = plain {
-        move_to_trash(parts, (record, &key), &plain, matches!(basis, Basis::Move { .. }))?;
+        let cause = if matches!(basis, Basis::Move { .. }) { Cause::Move } else { Cause::Removal };
+        let id = parts.recorder.as_ref().map(Recorder::id);
+        move_to_trash(parts, (record, &key), &plain, cause, id)?;
         return Ok(outcome);
     }
 

@@ -27,7 +27,7 @@ pub(super) enum Precedence {
     ByRank,
     Received,
     Stored,
-    /// Both are tombstones, and together they have seen these times.
+    /// Together they give a tombstone with these times.
     Removals(FieldTimes),
 }
 
@@ -85,7 +85,7 @@ impl Precedence {
                 if later.field_times.as_ref() == Some(seen) {
                     return Ok(None);
                 }
-                Row { field_times: Some(seen.clone()), ..later }
+                Row { content: Content::Removal, field_times: Some(seen.clone()), ..later }
             }
             _ => return Ok(None),
         };
@@ -175,16 +175,23 @@ fn without_merged_fields(draft: &CopyDraft<'_>, row: &Row, stored: &CurrentWrite
     // A tombstone of 0.1.x does not state what it has seen, so it wins by its time.
     Ok(match (received_times.is_of_removal(), stored_times.is_of_removal()) {
         (true, true) => Precedence::Removals(FieldTimes::of_removal(&received_times.join(&stored_times))),
-        (true, false) if is_stored_record()? => Precedence::of_winner(
-            received_times.has_replaced(&stored_times) || !received_times.has_missed(&stored_times),
-        ),
-        (false, true) if row.content != Content::Removal => Precedence::of_winner(
-            !stored_times.has_replaced(&received_times) && stored_times.has_missed(&received_times),
-        ),
+        (true, false) if is_stored_record()? => against_tombstone(&stored_times, &received_times, false),
+        (false, true) if row.content != Content::Removal => against_tombstone(&received_times, &stored_times, true),
         (false, false) if row.content == Content::Removal => Precedence::ByRank,
         (false, false) if stored_times.has_replaced(&received_times) => Precedence::Stored,
         (false, false) if received_times.has_replaced(&stored_times) => Precedence::Received,
         (false, false) => Precedence::ByField,
         _ => Precedence::ByRank,
     })
+}
+
+fn against_tombstone(record: &FieldTimes, tombstone: &FieldTimes, is_record_received: bool) -> Precedence {
+    if !tombstone.has_replaced(record) && (tombstone.has_missed(record) || tombstone.is_undone_by(record)) {
+        Precedence::of_winner(is_record_received)
+    } else if tombstone.open_removals(record) != tombstone.open_removals(tombstone) {
+        // The record returns if the other removers undo theirs, too.
+        Precedence::Removals(tombstone.clone().with_withdrawals_of(record))
+    } else {
+        Precedence::of_winner(!is_record_received)
+    }
 }

@@ -13,6 +13,7 @@ use super::parts::Parts;
 use super::rights::User;
 use super::scopes::CopyRole;
 use super::stored::stored_value;
+use super::undo::recording;
 use crate::command::{Applied, Refusal, Write};
 use crate::error::{Error, ErrorInternal as _, Result};
 use crate::eventual::Basis;
@@ -39,7 +40,7 @@ pub(super) fn remove_selected(
 
     let mut removed = 0;
     for removal in &removals {
-        match write_unmerged(parts, &Basis::Nothing, removal)? {
+        match recording(parts, &Basis::Nothing, removal, |parts| write_unmerged(parts, &Basis::Nothing, removal))? {
             Ok(applied) => removed += u64::from(applied.existed),
             Err(refusal) => return Ok(Err(refusal.into_error(parts.draft.program().catalog()).after_writes(removed))),
         }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::draft::CopyDraft;
-use super::merged::Trashed;
+use super::merged::{Cause, Trashed};
 use super::parts::Parts;
 use super::removal::position_for;
 use super::rights::User;
@@ -82,7 +82,7 @@ fn read_page(draft: &CopyDraft<'_>, user: &User, query: &TrashQuery, vtable: &Re
         }
 
         // A moved record is under its new key.
-        if let Some(trashed) = Trashed::load(draft, record, &key)?.filter(|trashed| !trashed.is_move)
+        if let Some(trashed) = Trashed::load(draft, record, &key)?.filter(|trashed| trashed.cause == Cause::Removal)
             && let Some(converted) = vtable.in_version(&trashed.value, vtable.version)
         {
             bytes += trashed.value.len();

@@ -1,11 +1,15 @@
 //! The contributions to a set, and the elements to which they add up.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::Set;
+use super::undoable::{Undoable, WriteNumber, settled};
+use crate::schema::codec::{self, CodecError};
 use crate::schema::merge::joined::LastSequence;
 use crate::schema::merge::{Joined, OwnWrite};
 
@@ -18,14 +22,16 @@ const TOUCHED_MAX: usize = 16;
 #[serde(bound(deserialize = "T: Ord + Deserialize<'de>"))]
 pub struct SetContribution<T> {
     /// The elements that the writer has inserted, each with the sequence of that write.
-    inserted: BTreeMap<T, u64>,
+    pub(super) inserted: BTreeMap<T, u64>,
     /// For each other writer, those of its insertions that this one has removed.
-    removed: BTreeMap<u64, BTreeMap<T, u64>>,
+    pub(super) removed: BTreeMap<u64, BTreeMap<T, u64>>,
+    #[serde(skip, default = "Undoable::default")]
+    pub(super) undoable: Undoable<T>,
 }
 
 impl<T> Default for SetContribution<T> {
     fn default() -> Self {
-        SetContribution { inserted: BTreeMap::new(), removed: BTreeMap::new() }
+        SetContribution { inserted: BTreeMap::new(), removed: BTreeMap::new(), undoable: Undoable::default() }
     }
 }
 
@@ -54,8 +60,8 @@ impl<T: Ord> SetContribution<T> {
             |element: &T, sequence| removers.iter().any(|other| other.has_removed(writer, element, sequence));
         self.inserted.retain(|element, sequence| !is_removed(element, *sequence));
         self.removed.retain(|other, removed| {
-            let inserted = others.get(other).map(|other| &other.inserted);
-            removed.retain(|element, sequence| inserted.and_then(|inserted| inserted.get(element)) == Some(sequence));
+            let other = others.get(other);
+            removed.retain(|element, sequence| other.is_some_and(|other| other.has_insertion(element, *sequence)));
             !removed.is_empty()
         });
     }
@@ -69,11 +75,18 @@ pub struct JoinedSet<T> {
     elements: BTreeSet<T>,
     /// The elements that may have changed since then, up to one more than `TOUCHED_MAX`.
     touched: Vec<T>,
+    /// Whether that call had undoable writes, which `touched` does not cover.
+    had_undoable: bool,
 }
 
 impl<T> Default for JoinedSet<T> {
     fn default() -> Self {
-        JoinedSet { contributions: BTreeMap::new(), elements: BTreeSet::new(), touched: Vec::new() }
+        JoinedSet {
+            contributions: BTreeMap::new(),
+            elements: BTreeSet::new(),
+            touched: Vec::new(),
+            had_undoable: false,
+        }
     }
 }
 
@@ -110,6 +123,40 @@ impl<T: Ord + Clone> JoinedSet<T> {
         }
     }
 
+    fn has_undoable(&self) -> bool {
+        self.contributions.values().any(|it| !it.undoable.is_empty())
+    }
+
+    fn settled(&self) -> Cow<'_, BTreeMap<u64, SetContribution<T>>> {
+        if self.has_undoable() { Cow::Owned(settled(&self.contributions)) } else { Cow::Borrowed(&self.contributions) }
+    }
+
+    /// Returns the stored contribution of a writer, without the parts that it no longer needs.
+    fn continued(&self, writer: u64) -> SetContribution<T> {
+        let mut contribution = self.contributions.get(&writer).cloned().unwrap_or_default();
+        contribution.tidy(writer, &self.contributions);
+        contribution
+    }
+
+    /// Adds the changes of a written set. Its removals name the insertions of all writers except `skipped`.
+    fn add_changes(&self, to: &mut SetContribution<T>, written: &Set<T>, sequence: u64, skipped: Option<u64>) {
+        let all = self.settled();
+        for (element, is_inserted) in &written.changes {
+            if *is_inserted {
+                to.inserted.insert(element.clone(), sequence);
+                continue;
+            }
+
+            to.inserted.remove(element);
+            to.undoable.writes.values_mut().for_each(|write| _ = write.inserted.remove(element));
+            for (writer, contribution) in all.iter().filter(|(writer, _)| Some(**writer) != skipped) {
+                if let Some(sequence) = contribution.inserted.get(element) {
+                    to.removed.entry(*writer).or_default().insert(element.clone(), *sequence);
+                }
+            }
+        }
+    }
+
     fn all_elements(&self) -> BTreeSet<T> {
         let mut elements = BTreeSet::new();
         self.visit_insertions(|_, element, _| _ = elements.insert(element.clone()));
@@ -121,6 +168,30 @@ impl<T: Ord + Clone + Serialize + DeserializeOwned + Send + 'static> Joined<Set<
     type Contribution = SetContribution<T>;
     /// The insertions that no writer has removed, and the removals of insertions whose writers are still missing.
     type Fold = BTreeMap<u64, SetContribution<T>>;
+    /// `None` if the write has not changed this set.
+    type Inverse = Option<WriteNumber>;
+
+    fn encode(contribution: &mut SetContribution<T>) -> Result<Bytes, String> {
+        let encode = || {
+            let mut encoded = codec::encode(contribution)?;
+            if !contribution.undoable.is_empty() {
+                codec::encode_into(&contribution.undoable, &mut encoded)?;
+            }
+            Ok(encoded.into())
+        };
+        encode().map_err(|error: CodecError| error.to_string())
+    }
+
+    fn decode(&self, _writer: u64, mut bytes: &[u8]) -> Result<SetContribution<T>, String> {
+        let mut decode = || {
+            let mut contribution: SetContribution<T> = codec::decode_from(&mut bytes)?;
+            if !bytes.is_empty() {
+                contribution.undoable = codec::decode(bytes)?;
+            }
+            Ok(contribution)
+        };
+        decode().map_err(|error: CodecError| error.to_string())
+    }
 
     fn receive(&mut self, writer: u64, new: SetContribution<T>) {
         let nothing = SetContribution::default();
@@ -139,32 +210,49 @@ impl<T: Ord + Clone + Serialize + DeserializeOwned + Send + 'static> Joined<Set<
     }
 
     fn refers_ahead(&self, writer: u64, last_sequence: LastSequence<'_>) -> bool {
-        self.contributions.get(&writer).into_iter().flat_map(|it| &it.removed).any(|(of, removed)| {
+        let Some(own) = self.contributions.get(&writer) else { return false };
+        let mut removals = own.undoable.writes.values().chain([own]).flat_map(|part| &part.removed);
+        let removes_ahead = removals.any(|(of, removed)| {
             let (inserted, last) = (self.contributions.get(of).map(|other| &other.inserted), last_sequence(*of));
             removed.iter().any(|(element, at)| *at > last && inserted.and_then(|it| it.get(element)) != Some(at))
-        })
+        });
+        removes_ahead || own.undoable.withdrawn.iter().any(|(of, sequence)| *sequence > last_sequence(*of))
     }
 
-    fn contribute(&mut self, written: &Set<T>, OwnWrite { writer, sequence, .. }: OwnWrite) -> SetContribution<T> {
-        let mut writer_contribution = self.contributions.get(&writer).cloned().unwrap_or_default();
-        writer_contribution.tidy(writer, &self.contributions);
-        for (element, is_inserted) in &written.changes {
-            if *is_inserted {
-                writer_contribution.inserted.insert(element.clone(), sequence);
-                continue;
-            }
-            writer_contribution.inserted.remove(element);
-            for (other, contribution) in self.contributions.iter().filter(|(other, _)| **other != writer) {
-                if let Some(sequence) = contribution.inserted.get(element) {
-                    writer_contribution.removed.entry(*other).or_default().insert(element.clone(), *sequence);
-                }
-            }
+    fn contribute(&mut self, written: &Set<T>, OwnWrite { writer, sequence }: OwnWrite) -> SetContribution<T> {
+        let mut contribution = self.continued(writer);
+        self.add_changes(&mut contribution, written, sequence, Some(writer));
+        contribution
+    }
+
+    fn contribute_undoably(&mut self, written: &Set<T>, write: OwnWrite) -> (SetContribution<T>, Self::Inverse) {
+        let mut contribution = self.continued(write.writer);
+        if written.changes.is_empty() {
+            return (contribution, None);
         }
-        writer_contribution
+
+        let mut changes = SetContribution::default();
+        self.add_changes(&mut changes, written, write.sequence, None);
+        let number = (write.writer, write.sequence);
+        contribution.add_undoable(number, changes);
+        (contribution, Some(number))
+    }
+
+    fn withdraw(&mut self, inverse: Self::Inverse, write: OwnWrite) -> SetContribution<T> {
+        let mut contribution = self.continued(write.writer);
+        match inverse {
+            Some((writer, sequence)) if writer == write.writer => _ = contribution.undoable.writes.remove(&sequence),
+            _ => contribution.undoable.withdrawn.extend(inverse),
+        }
+        contribution
     }
 
     fn value(&mut self) -> Set<T> {
-        if self.touched.len() > TOUCHED_MAX {
+        let has_undoable = self.has_undoable();
+        if has_undoable {
+            self.elements =
+                JoinedSet { contributions: settled(&self.contributions), ..JoinedSet::default() }.all_elements();
+        } else if self.had_undoable || self.touched.len() > TOUCHED_MAX {
             self.elements = self.all_elements();
         } else {
             for element in &self.touched {
@@ -176,7 +264,12 @@ impl<T: Ord + Clone + Serialize + DeserializeOwned + Send + 'static> Joined<Set<
         }
         // Not earlier: after a panic of the user's `Ord`, the next call must fail, too.
         self.touched.clear();
+        self.had_undoable = has_undoable;
         Set::unchanged(self.elements.clone())
+    }
+
+    fn can_fold(&self) -> bool {
+        !self.has_undoable()
     }
 
     fn fold(&mut self, writers: &[u64]) -> Self::Fold {

@@ -5,9 +5,12 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 use super::ancestors::Ancestors;
+use super::characters::{count, take};
 use super::contribution::{Author, Character, Place, TextContribution};
+use super::edit::Edit;
 use super::gap::Gap;
-use super::order::Order;
+use super::order::{Order, Positions};
+use super::returns::Return;
 use crate::schema::merge::OwnWrite;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,6 +18,7 @@ pub struct AnchoredEdits {
     /// In the order of the text.
     pub(super) insertions: Vec<Insertion>,
     pub(super) removals: Vec<(Author, Range<u64>)>,
+    pub(super) returns: Vec<Return>,
 }
 
 /// A string between two characters that are neighbours for its writer. `None` stands for an end of the text.
@@ -26,11 +30,27 @@ pub(super) struct Insertion {
 }
 
 impl AnchoredEdits {
+    /// Returns the edits that undo these ones, whose first new character is `next`.
+    pub(super) fn undoing(edits: &[Edit], positions: &Positions<'_>, next: Character) -> Self {
+        let mut returns = Vec::new();
+        for Edit { range, .. } in edits {
+            let mut rest = &positions.text()[range.clone()];
+            for (author, numbers) in positions.characters(range) {
+                let text = take(&mut rest, numbers.end - numbers.start).to_owned();
+                returns.push(Return { remover: next.author, first: Character { author, number: numbers.start }, text });
+            }
+        }
+
+        let inserted: u64 = edits.iter().map(|edit| count(&edit.text)).sum();
+        let removals = vec![(next.author, next.number..next.number.saturating_add(inserted))];
+        AnchoredEdits { insertions: Vec::new(), removals, returns }
+    }
+
     /// Returns the approximate size in a message.
     pub fn bytes(&self) -> usize {
         const ANCHORS_BYTES: usize = 48;
-        let texts: usize = self.insertions.iter().map(|insertion| insertion.text.len()).sum();
-        texts + ANCHORS_BYTES * (self.insertions.len() + self.removals.len())
+        let texts = self.insertions.iter().map(|it| &it.text).chain(self.returns.iter().map(|it| &it.text));
+        texts.map(|text| ANCHORS_BYTES + text.len()).sum::<usize>() + ANCHORS_BYTES * self.removals.len()
     }
 
     /// Adds these edits to a contribution, and returns its first new character. Returns `None` without a change if the order lacks a
@@ -72,6 +92,9 @@ impl AnchoredEdits {
 
         let first = contribution.insert_all(write, placed);
         contribution.remove_all(write.writer, self.removals.iter().filter(|(_, numbers)| !numbers.is_empty()).cloned());
+        // If a member has refused the removal, its characters are back already, and there is nothing to withdraw.
+        let is_hidden = |it: &&Return| it.last().and_then(bytes_of).is_some_and(|bytes| bytes.is_empty());
+        self.returns.iter().filter(is_hidden).for_each(|returned| contribution.returns.add(returned));
         Some(first)
     }
 
@@ -83,6 +106,7 @@ impl AnchoredEdits {
         };
 
         let mut named = Vec::from_iter(anchors.chain(self.removals.iter().filter_map(last_removed)));
+        named.extend(self.returns.iter().filter_map(Return::last));
         named.sort_unstable();
         named.dedup();
         named

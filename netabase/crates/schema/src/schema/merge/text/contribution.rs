@@ -17,6 +17,7 @@ use super::edit::Edit;
 use super::encoding::EncodedBlocks;
 use super::order::Positions;
 use super::ranges::Ranges;
+use super::returns::Returns;
 use crate::schema::merge::OwnWrite;
 
 /// The characters of a writer since it began its contribution. If the record is removed and created again, it begins
@@ -71,6 +72,8 @@ pub struct TextContribution {
     /// The other authors to whose characters the blocks refer, and their characters that this writer has removed.
     pub(super) others: Vec<(Author, Ranges)>,
     #[serde(skip)]
+    pub(super) returns: Returns,
+    #[serde(skip)]
     pub(super) encoded: EncodedBlocks,
 }
 
@@ -116,7 +119,13 @@ impl TextContribution {
     }
 
     fn is_empty(&self) -> bool {
-        self.blocks.is_empty() && self.others.is_empty()
+        self.blocks.is_empty() && self.others.is_empty() && self.returns.is_empty()
+    }
+
+    /// Returns the character that this write would insert first.
+    pub(super) fn next_character(&self, write: OwnWrite) -> Character {
+        let first = if self.is_empty() { write.sequence } else { self.first };
+        Character { author: Author { writer: write.writer, first }, number: self.length() }
     }
 
     /// Returns whether this contribution has the characters of an earlier one, in the same places.
@@ -155,11 +164,9 @@ impl TextContribution {
         write: OwnWrite,
         insertions: impl Iterator<Item = (usize, Place<Character>, &'t str)>,
     ) -> Character {
-        if self.is_empty() {
-            self.first = write.sequence;
-        }
-        let author = self.author(write.writer);
-        let first = Character { author, number: self.length() };
+        let first = self.next_character(write);
+        let author = first.author;
+        self.first = author.first;
 
         let mut length = first.number;
         let mut last_position = None;
@@ -177,7 +184,14 @@ impl TextContribution {
         for (author, numbers) in characters {
             removed.entry(author).or_default().push(numbers);
         }
-        self.drop_characters(removed.remove(&self.author(writer)).unwrap_or_default());
+        let owner = self.author(writer);
+        if !self.returns.is_empty() {
+            for (author, numbers) in &removed {
+                self.returns.on_removal(owner, *author, &numbers.iter().cloned().collect());
+            }
+        }
+
+        self.drop_characters(removed.remove(&owner).unwrap_or_default());
         for (other, numbers) in removed {
             let index = self.other(other);
             self.others[index].1.extend(numbers);
@@ -224,7 +238,22 @@ impl TextContribution {
         // The limit spares characters that a hostile peer has removed in advance.
         let (author, length) = (self.author(writer), self.length());
         let removed = others.flat_map(|other| other.removed_of(author)).map(|it| it.start..it.end.min(length));
-        self.drop_characters(removed.filter(|numbers| !self.removed.contains_all(numbers)).collect());
+        let removed: Ranges = removed.filter(|numbers| !self.removed.contains_all(numbers)).collect();
+        if !removed.is_empty() {
+            let dropped = Vec::from_iter(removed.without(&self.removed).iter().cloned());
+            self.returns.dropped.extend(dropped.iter().cloned());
+            self.drop_characters(dropped);
+        }
+    }
+
+    /// Returns whether this is the contribution of `remover`, and has removed all these characters.
+    pub(super) fn has_removed(&self, remover: Author, author: Author, numbers: &Ranges) -> bool {
+        let removed = if author == remover {
+            self.removed.without(&self.returns.dropped)
+        } else {
+            self.removed_of(author).cloned().collect()
+        };
+        self.first == remover.first && numbers.without(&removed).is_empty()
     }
 
     /// Returns the characters of another author that this writer has removed.

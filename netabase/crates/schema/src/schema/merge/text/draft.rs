@@ -8,6 +8,8 @@
 //! ```
 //! So the edits of others need no adjustment of the unsaved edits or of the history, and an undo cannot reach their pieces.
 
+use super::characters::count;
+use super::deleted::{DeletedText, Deletion, DraftSave};
 use super::edit::{self, Edit};
 
 const UNDO_STEPS_MAX: u64 = 500;
@@ -28,6 +30,14 @@ pub struct Draft {
 struct Piece {
     text: String,
     state: State,
+    /// Only for text that was stored, and that a save of this editor has deleted.
+    deletion: Option<Deletion>,
+}
+
+impl Piece {
+    fn new(text: &str, state: State) -> Self {
+        Piece { text: text.to_owned(), state, deletion: None }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -66,7 +76,7 @@ impl State {
 
 impl Draft {
     pub fn new(stored: &str) -> Self {
-        Draft { pieces: vec![Piece { text: stored.to_owned(), state: STORED }], done: ALWAYS, last: ALWAYS }
+        Draft { pieces: vec![Piece::new(stored, STORED)], done: ALWAYS, last: ALWAYS }
     }
 
     /// Makes an edit that fits the shown text. If it `continues_step`, one undo reverts it together with the previous one.
@@ -89,7 +99,7 @@ impl Draft {
             start += self.pieces[start..].iter().take_while(|piece| !piece.state.is_shown(done)).count();
         }
         let state = State { is_stored: false, is_sent: false, insertion: done, ..STORED };
-        self.pieces.insert(start, Piece { text: text.clone(), state });
+        self.pieces.insert(start, Piece::new(text, state));
         self.compact();
     }
 
@@ -122,15 +132,38 @@ impl Draft {
     }
 
     /// Returns the edits of the stored text. Without `end_save`, the next call returns them again.
-    pub fn begin_save(&mut self) -> Vec<Edit> {
-        for piece in &mut self.pieces {
-            piece.state.is_sent = piece.state.is_to_save(self.done);
+    ///
+    /// If deleted text returns, new text waits for the next save, since its place may depend on those characters.
+    pub fn begin_save(&mut self) -> DraftSave {
+        let returning = self.pieces.iter().filter(|piece| piece.state.is_to_save(self.done));
+        let returning = Vec::from_iter(returning.filter_map(|piece| Some((piece.deletion?, piece.text.clone()))));
+        for Piece { state, deletion, .. } in &mut self.pieces {
+            let must_wait = !returning.is_empty() && !state.is_stored && deletion.is_none();
+            state.is_sent = state.is_to_save(self.done) && !must_wait;
         }
-        self.edits(|state| state.is_stored, |state| state.is_sent)
+        DraftSave { edits: self.edits(|state| state.is_stored, |state| state.is_sent), returning }
     }
 
-    pub fn end_save(&mut self) {
-        self.pieces.iter_mut().for_each(|piece| piece.state.is_stored = piece.state.is_sent);
+    /// `deleted` has the text that the save has deleted, or nothing if its characters are unknown.
+    pub fn end_save(&mut self, deleted: &[DeletedText]) {
+        let is_deleted = |state: &State| state.is_stored && !state.is_sent;
+        let mut position = 0;
+        let mut start = 0;
+        for DeletedText { text, deletion } in deleted {
+            position += text.len();
+            let end = self.cut(position, is_deleted);
+            let mut next = *deletion;
+            for piece in self.pieces[start..end].iter_mut().filter(|piece| is_deleted(&piece.state)) {
+                piece.deletion = next;
+                next = next.map(|deletion| deletion.after(count(&piece.text)));
+            }
+            start = end;
+        }
+
+        for Piece { state, deletion, .. } in &mut self.pieces {
+            state.is_stored = state.is_sent;
+            deletion.take_if(|_| state.is_stored);
+        }
     }
 
     /// Reverts the unsaved edits, as if someone else had done that.
@@ -159,7 +192,9 @@ impl Draft {
             let mut start = self.cut(range.start, |state| state.is_stored);
             let end = self.cut(range.end, |state| state.is_stored);
             // The unsaved keys at this place continue the text before them, so they stay next to it. A new line does not.
-            let continues = |piece: &&Piece| !piece.state.is_stored && !piece.text.starts_with('\n');
+            let continues = |Piece { text, state, deletion }: &&Piece| {
+                !state.is_stored && deletion.is_none() && !text.starts_with('\n')
+            };
             start += self.pieces[start..].iter().take_while(continues).count();
 
             let removed = self.pieces.get_mut(start..end).unwrap_or_default();
@@ -167,7 +202,7 @@ impl Draft {
                 let insertion = if state.is_shown(self.done) { state.insertion } else { NEVER };
                 *state = State { is_stored: false, is_sent: false, insertion, news: News::Removed, ..*state };
             }
-            self.pieces.insert(start, Piece { text: text.clone(), state: State { news: News::Inserted, ..STORED } });
+            self.pieces.insert(start, Piece::new(text, State { news: News::Inserted, ..STORED }));
         }
         self.compact();
     }
@@ -183,7 +218,7 @@ impl Draft {
     fn edits(&self, from: impl Fn(&State) -> bool, to: impl Fn(&State) -> bool) -> Vec<Edit> {
         let mut edits = Vec::new();
         let mut position = 0;
-        for Piece { text, state } in &self.pieces {
+        for Piece { text, state, .. } in &self.pieces {
             let start = position;
             if from(state) {
                 position += text.len();
@@ -206,7 +241,9 @@ impl Draft {
                 continue;
             }
             if position < piece.text.len() {
-                let rest = Piece { text: piece.text.split_off(position), state: piece.state };
+                let text = piece.text.split_off(position);
+                let deletion = piece.deletion.map(|deletion| deletion.after(count(&piece.text)));
+                let rest = Piece { text, state: piece.state, deletion };
                 piece.text.shrink_to_fit();
                 self.pieces.insert(index, rest);
                 break;
@@ -232,11 +269,11 @@ impl Draft {
     /// Drops the pieces that no text can have again, and joins neighbours that are alike.
     fn compact(&mut self) {
         self.settle_steps_up_to(self.last.saturating_sub(UNDO_STEPS_MAX));
-        self.pieces.retain(|Piece { text, state }| {
+        self.pieces.retain(|Piece { text, state, .. }| {
             !text.is_empty() && (state.insertion < state.removal || state.is_stored || state.is_sent)
         });
         self.pieces.dedup_by(|next, piece| {
-            let is_alike = next.state == piece.state;
+            let is_alike = next.state == piece.state && next.deletion.or(piece.deletion).is_none();
             if is_alike {
                 piece.text.push_str(&next.text);
             }

@@ -1,9 +1,10 @@
-//! The bytes of a contribution to a text. They are those of its `Serialize`, but the blocks that the previous contribution of
-//! its writer had are not encoded or decoded again.
+//! The bytes of a contribution to a text. They are those of its `Serialize`, and then of its `Returns`. The blocks that the previous
+//! contribution of its writer had are not encoded or decoded again.
 
 use bytes::Bytes;
 
 use super::contribution::{Block, TextContribution};
+use super::returns::Returns;
 use crate::schema::codec::{self, CodecError};
 
 /// The first blocks of a contribution. Only the last block of a contribution can change.
@@ -23,6 +24,9 @@ impl TextContribution {
         let end = out.len();
         self.blocks[count..].iter().try_for_each(|block| codec::encode_into(block, &mut out))?;
         codec::encode_into(&(&self.text, &self.removed, &self.others), &mut out)?;
+        if !self.returns.is_empty() {
+            codec::encode_into(&self.returns, &mut out)?;
+        }
         self.encoded = EncodedBlocks { count, bytes: Bytes::copy_from_slice(&out[start..end]) };
         Ok(out.into())
     }
@@ -41,8 +45,9 @@ impl TextContribution {
             (count, end) = (blocks.len(), all.len() - bytes.len());
             blocks.push(codec::decode_from(&mut bytes)?);
         }
-        let (text, removed, others) = codec::decode(bytes)?;
+        let (text, removed, others) = codec::decode_from(&mut bytes)?;
+        let returns = if bytes.is_empty() { Returns::default() } else { codec::decode(bytes)? };
         let encoded = EncodedBlocks { count, bytes: Bytes::copy_from_slice(&all[..end]) };
-        Ok(TextContribution { first, blocks, text, removed, others, encoded })
+        Ok(TextContribution { first, blocks, text, removed, others, returns, encoded })
     }
 }

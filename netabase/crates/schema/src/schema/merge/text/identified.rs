@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::anchored::{AnchoredEdits, Insertion};
 use super::characters::{count, take};
 use super::contribution::{Author, Character};
+use super::deleted::{DeletedText, Deletion, DraftSave};
 use super::edit::{self, Edit};
 use super::order::{Order, RUN_CHARACTERS_MAX};
 
@@ -78,7 +79,7 @@ impl IdentifiedText {
         &self.text
     }
 
-    fn character_at(&self, position: usize) -> Option<Character> {
+    pub(super) fn character_at(&self, position: usize) -> Option<Character> {
         let mut reader = Reader::new(self);
         reader.read_to(position, drop);
         reader.next.map(|span| Character { author: span.author, number: span.numbers.start })
@@ -109,12 +110,58 @@ impl IdentifiedText {
         Some(anchored)
     }
 
-    /// Makes edits that `anchor` has accepted. `first` is the first character that their save has inserted, if that is known.
-    pub fn on_saved(&mut self, edits: &[Edit], first: Option<Character>) {
+    /// Like `anchor`, for a save that brings deleted text back.
+    pub fn anchor_return(&self, save: &DraftSave) -> Option<AnchoredEdits> {
+        Some(AnchoredEdits {
+            insertions: Vec::new(),
+            returns: save.returns().collect(),
+            ..self.anchor(&save.edits, None)?
+        })
+    }
+
+    /// Returns the text that the `typed` edits delete, in their order. They were `stored` by the author of `first`.
+    pub fn deleted_by(&self, typed: &[Edit], stored: &[Edit], first: Character) -> Vec<DeletedText> {
+        let mut reader = Reader::new(self);
+        let mut deleted = Vec::new();
+        for (typed, Edit { range, .. }) in typed.iter().zip(stored).filter(|(edit, _)| !edit.range.is_empty()) {
+            reader.skip_spans_before(range.start);
+            reader.read_to(range.start, drop);
+
+            let start = deleted.len();
+            let mut rest = &self.text[range.clone()];
+            let is_moved = typed.range != *range;
+            for (end, is_moved_break) in [(range.end - usize::from(is_moved), false), (range.end, true)] {
+                reader.read_to(end, |Span { author, numbers, .. }| {
+                    let character = Character { author, number: numbers.start };
+                    let deletion = Deletion { remover: first.author, first: character, is_moved_break };
+                    let text = take(&mut rest, numbers.end - numbers.start).to_owned();
+                    deleted.push(DeletedText { text, deletion: (author != NO_AUTHOR).then_some(deletion) });
+                });
+            }
+            deleted[start..].rotate_right(usize::from(is_moved));
+        }
+        deleted
+    }
+
+    /// Makes edits that `anchor` has accepted. `first` is the first character that their save has inserted, if that is known. Returns
+    /// the last one.
+    pub fn on_saved(&mut self, edits: &[Edit], first: Option<Character>) -> Option<Character> {
         let unknown = self.spans.iter().filter(|span| first.is_none() && span.author == NO_AUTHOR);
         let after_unknown = || unknown.map(|span| span.numbers.end).max().unwrap_or(0);
-        let mut next = first.unwrap_or_else(|| Character { author: NO_AUTHOR, number: after_unknown() });
+        let first = first.unwrap_or_else(|| Character { author: NO_AUTHOR, number: after_unknown() });
+        let inserted: u64 = edits.iter().map(|edit| count(&edit.text)).sum();
+        self.edit(edits, [(first, inserted)].into_iter());
+        Some(Character { number: first.number.saturating_add(inserted.checked_sub(1)?), ..first })
+    }
 
+    /// Does the same for a save that `anchor_return` has accepted.
+    pub fn on_returned(&mut self, save: &DraftSave) {
+        self.edit(&save.edits, save.returning.iter().map(|(deletion, text)| (deletion.first, count(text))));
+    }
+
+    /// `runs` has the inserted characters, as the first one of each run and its length.
+    fn edit(&mut self, edits: &[Edit], mut runs: impl Iterator<Item = (Character, u64)>) {
+        let mut run = runs.next();
         let mut spans = Vec::with_capacity(self.spans.len() + 2 * edits.len());
         let mut reader = Reader::new(self);
         for Edit { range, text } in edits {
@@ -123,11 +170,18 @@ impl IdentifiedText {
             reader.read_to(range.end, drop);
 
             let mut rest = text.as_str();
-            while !rest.is_empty() {
-                let part = take(&mut rest, RUN_CHARACTERS_MAX);
-                let numbers = next.number..next.number.saturating_add(count(part));
-                next.number = numbers.end;
-                push_joined(&mut spans, Span { author: next.author, numbers, bytes: part.len() });
+            while let Some((Character { author, number }, left)) = run.filter(|_| !rest.is_empty()) {
+                let part = take(&mut rest, RUN_CHARACTERS_MAX.min(left));
+                let length = count(part);
+                let numbers = number..number.saturating_add(length);
+                run = if length < left {
+                    Some((Character { author, number: numbers.end }, left - length))
+                } else {
+                    runs.next()
+                };
+                if length > 0 {
+                    push_joined(&mut spans, Span { author, numbers, bytes: part.len() });
+                }
             }
         }
         spans.extend(reader.next);
@@ -169,7 +223,7 @@ impl IdentifiedText {
 
         let mut old = Reader::of_spans(&self.text, position, &self.spans[first..self.spans.len() - last]);
         let mut new = Reader::of_spans(&newer.text, position, &newer.spans[first..newer.spans.len() - last]);
-        let in_old = CharacterSet::of(&old);
+        let mut in_old = CharacterSet::of(&old);
         let in_new = CharacterSet::of(&new);
 
         let mut edits = Vec::new();
@@ -194,11 +248,13 @@ impl IdentifiedText {
                         edit::push(&mut edits, start..old.position, same);
                     }
                 }
-                // Characters change their order only if the text before them was ended together with an earlier record.
-                _ => {
-                    edit::push(&mut edits, start..self.text.len(), &newer.text[new.position..]);
-                    return edits;
+                // An undo has brought characters back on the other side of new ones. They leave here, and count as new there.
+                (Some(_), _) => {
+                    old.read(u64::MAX);
+                    edit::push(&mut edits, start..old.position, "");
+                    in_old = CharacterSet::of(&old);
                 }
+                (None, Some(_)) => edit::push(&mut edits, start..start, new.read(u64::MAX)),
             }
         }
     }

@@ -1,5 +1,6 @@
 //! The contributions to a text, with their order.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -11,6 +12,8 @@ use super::edit::Edit;
 use super::identified::{IdentifiedText, KnownCharacters};
 use super::keystrokes::Keystrokes;
 use super::order::Order;
+use super::ranges::Ranges;
+use super::returns::Removals;
 use super::{Text, tree};
 use crate::schema::merge::joined::LastSequence;
 use crate::schema::merge::{Joined, OwnWrite};
@@ -62,7 +65,12 @@ impl JoinedText {
         let stored = self.contributions.get(&writer)?;
         let mut contribution = stored.clone();
         contribution.drop_removed(writer, self.contributions.values());
-        (contribution.removed != stored.removed).then_some(contribution)
+        if !contribution.returns.letters.is_empty() {
+            for (author, removed) in Removals::of(&self.contributions).standing {
+                contribution.returns.drop_letters(author, &Ranges::from_iter(removed));
+            }
+        }
+        (contribution.returns != stored.returns).then_some(contribution)
     }
 
     /// Applies what a contribution adds to the previous one. Returns `None` if that needs the tree.
@@ -74,14 +82,28 @@ impl JoinedText {
         if self.unread > UNREAD_MAX || self.order.incomplete().range(of_writer).any(is_awaited) {
             return None;
         }
-        let Keystrokes { inserted, removed } = Keystrokes::between(old, new, writer)?;
+        let Keystrokes { inserted, removed, dropped } = Keystrokes::between(old, new, writer)?;
         for (first, place, text) in inserted {
             self.order.insert(first, place, text)?;
         }
         for character in removed {
             self.order.remove(character)?;
         }
+        // If such a character was shown, an undo may have supplied its letter.
+        for character in dropped {
+            self.order.remove(character).filter(|was_shown| !was_shown)?;
+        }
         Some(())
+    }
+
+    /// Returns the edits of the joined text that a written one has.
+    fn edits_of<'t>(&self, written: &'t Text) -> Cow<'t, [Edit]> {
+        if written.as_read().is_empty() && !written.is_empty() {
+            // The text of a concurrent insert may have arrived before its record.
+            let end = self.order.text().len();
+            return vec![Edit { range: end..end, text: written.to_string() }].into();
+        }
+        Cow::Borrowed(&written.edits)
     }
 
     /// Brings the order up to date.
@@ -96,6 +118,7 @@ impl JoinedText {
 impl Joined<Text> for JoinedText {
     type Contribution = TextContribution;
     type Fold = Order;
+    type Inverse = AnchoredEdits;
 
     fn encode(contribution: &mut TextContribution) -> Result<Bytes, String> {
         contribution.encode().map_err(|error| error.to_string())
@@ -127,7 +150,12 @@ impl Joined<Text> for JoinedText {
         };
         let lengths: BTreeMap<Author, u64> = own.others.iter().map(|(author, _)| (*author, length(*author))).collect();
         let is_ahead = |author: &Author, end: u64| lengths.get(author).is_some_and(|length| end > *length);
+        let is_early = |((remover, author), numbers): (&(Author, Author), &Ranges)| {
+            let stored = self.contributions.get(&remover.writer);
+            length(*remover) != u64::MAX && !stored.is_some_and(|it| it.has_removed(*remover, *author, numbers))
+        };
         own.others.iter().any(|(author, removed)| removed.iter().any(|numbers| is_ahead(author, numbers.end)))
+            || own.returns.withdrawn.iter().any(is_early)
             || own.blocks(own.author(writer)).any(|(_, place)| match place {
                 Place::Start => false,
                 Place::Before(next_to) | Place::After(next_to) => is_ahead(&next_to.author, next_to.number + 1),
@@ -142,19 +170,22 @@ impl Joined<Text> for JoinedText {
     fn contribute(&mut self, written: &Text, write: OwnWrite) -> TextContribution {
         self.update();
         let mut writer_contribution = self.contributions.get(&write.writer).cloned().unwrap_or_default();
-        if written.as_read().is_empty() && !written.is_empty() {
-            // The text of a concurrent insert may have arrived before its record.
-            let end = self.order.text().len();
-            writer_contribution.edit(
-                write,
-                &[Edit { range: end..end, text: written.to_string() }],
-                &self.order.positions(),
-            );
-        } else {
-            writer_contribution.edit(write, &written.edits, &self.order.positions());
-        }
+        writer_contribution.edit(write, &self.edits_of(written), &self.order.positions());
         writer_contribution.drop_removed(write.writer, self.contributions.values());
         writer_contribution
+    }
+
+    fn contribute_undoably(&mut self, written: &Text, write: OwnWrite) -> (TextContribution, AnchoredEdits) {
+        let contribution = self.contribute(written, write);
+        let next = self.contributions.get(&write.writer).unwrap_or(&TextContribution::default()).next_character(write);
+        (contribution, AnchoredEdits::undoing(&self.edits_of(written), &self.order.positions(), next))
+    }
+
+    fn withdraw(&mut self, inverse: AnchoredEdits, write: OwnWrite) -> TextContribution {
+        match self.contribute_anchored(&inverse, write) {
+            Some((contribution, _)) => contribution,
+            None => self.contribute(&Text::default(), write),
+        }
     }
 
     fn value(&mut self) -> Text {

@@ -12,6 +12,8 @@ pub(super) struct Keystrokes<'c> {
     /// The first character of each string, and its place.
     pub(super) inserted: Vec<(Character, Place<Character>, &'c str)>,
     pub(super) removed: Vec<Character>,
+    /// The characters whose letters the writer has dropped, since others have removed them.
+    pub(super) dropped: Vec<Character>,
 }
 
 impl<'c> Keystrokes<'c> {
@@ -21,12 +23,15 @@ impl<'c> Keystrokes<'c> {
         if !new.continues(old) || count(&old.text) != length.checked_sub(old.removed.count())? {
             return None;
         }
-        let dropped = old.removed.difference(&new.removed);
-        let mut removed = Vec::new();
-        for numbers in dropped.iter() {
-            (new.removed.contains_all(numbers) && numbers.end <= length).then_some(())?;
-            removed.push((author, numbers.clone()));
+        if (&old.returns.withdrawn, &old.returns.letters) != (&new.returns.withdrawn, &new.returns.letters) {
+            return None;
         }
+
+        let own = old.removed.difference(&new.removed);
+        let dropped = old.returns.dropped.difference(&new.returns.dropped);
+        own.iter().all(|numbers| new.removed.contains_all(numbers) && numbers.end <= length).then_some(())?;
+        dropped.without(&own).is_empty().then_some(())?;
+        let mut removed = Vec::from_iter(own.iter().map(|numbers| (author, numbers.clone())));
         let nothing = Ranges::default();
         for (index, (other, theirs)) in new.others.iter().enumerate() {
             let before = old.others.get(index).map_or(&nothing, |(_, before)| before);
@@ -35,7 +40,7 @@ impl<'c> Keystrokes<'c> {
                 removed.push((*other, numbers.clone()));
             }
         }
-        let mut text = new.text.strip_prefix(&*old.text_without(&dropped))?;
+        let mut text = new.text.strip_prefix(&*old.text_without(&own))?;
         let changed = removed.iter().map(|(_, numbers)| numbers.end - numbers.start);
         let steps = changed.fold((new.blocks.len() - old.blocks.len()) as u64, u64::saturating_add);
         let is_small = steps <= STEPS_MAX && count(text) <= RUN_CHARACTERS_MAX;
@@ -55,6 +60,8 @@ impl<'c> Keystrokes<'c> {
             number = number.checked_add(length)?;
         }
         let characters = |(author, numbers)| Iterator::map(numbers, move |number| Character { author, number });
-        Some(Keystrokes { inserted, removed: removed.into_iter().flat_map(characters).collect() })
+        let is_dropped = |it: &Character| it.author == author && new.returns.dropped.contains(it.number);
+        let (dropped, removed) = removed.into_iter().flat_map(characters).partition(is_dropped);
+        Some(Keystrokes { inserted, removed, dropped })
     }
 }

@@ -14,6 +14,10 @@ impl Ranges {
         self.0.iter()
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     pub(super) fn contains(&self, number: u64) -> bool {
         self.contains_all(&(number..number.saturating_add(1)))
     }
@@ -40,6 +44,14 @@ impl Ranges {
         let mut bounds: Vec<u64> = ranges.flat_map(|range| [range.start, range.end]).collect();
         bounds.sort_unstable();
         bounds.chunks_exact(2).map(|pair| pair[0]..pair[1]).collect()
+    }
+
+    /// Returns the numbers that the other set lacks.
+    pub(super) fn without(&self, other: &Ranges) -> Ranges {
+        if other.is_empty() {
+            return self.clone();
+        }
+        other.difference(&self.iter().chain(other.iter()).cloned().collect())
     }
 
     /// Joins ranges in any order.

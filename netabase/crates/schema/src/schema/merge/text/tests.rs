@@ -55,10 +55,9 @@ impl Replica {
         let Some(sequence) = from.sequences.get(&writer) else { return };
         if self.sequences.get(&writer).is_none_or(|known| known < sequence) {
             self.sequences.insert(writer, *sequence);
-            let bytes =
-                crate::schema::codec::encode(&from.joined.borrow().contributions[&writer]).expect("it is valid");
-            let contribution = self.joined.get_mut().decode(writer, &bytes).expect("it was encoded here");
-            assert_eq!(crate::schema::codec::encode(&contribution).ok(), Some(bytes));
+            let bytes = from.joined.borrow().contributions[&writer].clone().encode().expect("it is valid");
+            let mut contribution = self.joined.get_mut().decode(writer, &bytes).expect("it was encoded here");
+            assert_eq!(contribution.encode().ok(), Some(bytes));
             self.joined.get_mut().receive(writer, contribution);
         }
     }

@@ -24,6 +24,7 @@ use super::characters::take;
 use super::contribution::{Author, Character, Place, TextContribution};
 use super::order::{self, Order, RUN_CHARACTERS_MAX};
 use super::ranges::Ranges;
+use super::returns::{Removals, numbers_of};
 
 /// Characters of one author, each of which is the right child of the one before it. Only the first one has left children,
 /// only the last one has other right children, and either all of them are removed or none.
@@ -49,8 +50,13 @@ pub(super) fn order(contributions: &BTreeMap<u64, TextContribution>) -> Order {
     for (writer, contribution) in contributions {
         add_contribution(&mut authors, contribution.author(*writer), contribution);
     }
+    let removals = Removals::of(contributions);
+    for (author, removed) in removals.standing {
+        authors.entry(author).or_default().removed = removed;
+    }
+
     // The runs are in the order of their authors and numbers.
-    let (mut runs, mut blocks, mut incomplete) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let (mut runs, mut blocks, mut incomplete) = (Vec::new(), Vec::new(), BTreeSet::from_iter(removals.awaited));
     for (author, characters) in authors {
         let length = characters.contribution.map_or(0, TextContribution::length);
         if characters.needed > length || characters.removed.iter().any(|numbers| numbers.end > length) {
@@ -78,6 +84,8 @@ type BlockPlace = (usize, Option<Place<Character>>);
 struct Characters<'c> {
     contribution: Option<&'c TextContribution>,
     removed: Vec<Range<u64>>,
+    /// The letters that undos have supplied.
+    returned: Vec<(Range<u64>, &'c str)>,
     /// The numbers at which a run begins.
     starts: Vec<u64>,
     /// All lower numbers must exist, because blocks refer to them.
@@ -95,11 +103,11 @@ fn add_contribution<'c>(
         characters.needed = characters.needed.max(parent.number + 1);
         characters.starts.push(if matches!(place, Place::Before(_)) { parent.number } else { parent.number + 1 });
     }
-    for (other, removed) in &contribution.others {
-        authors.entry(*other).or_default().removed.extend(removed.iter().cloned());
+    for (first, text) in &contribution.returns.letters {
+        authors.entry(first.author).or_default().returned.push((numbers_of(*first, text), text));
     }
     let by_author = authors.entry(author).or_default();
-    by_author.removed.extend(contribution.removed.iter().cloned());
+    by_author.starts.extend(contribution.removed.iter().flat_map(|numbers| [numbers.start, numbers.end]));
     by_author.contribution = Some(contribution);
 }
 
@@ -108,13 +116,15 @@ impl<'c> Characters<'c> {
     fn split(self, author: Author, is_gone: bool, runs: &mut Vec<Run<'c>>, places: &mut Vec<BlockPlace>) {
         // Text next to a missing character waits for it, unless its writer has replaced that contribution after the record was
         // removed and created again.
-        let missing = self.contribution.map_or(0, TextContribution::length)..self.needed;
+        let length = self.contribution.map_or(0, TextContribution::length);
+        let missing = length..self.needed;
         let blocks = self.contribution.into_iter().flat_map(|contribution| contribution.blocks(author));
         let blocks = blocks.map(|(numbers, place)| (numbers, Some(place)));
         let blocks =
             blocks.chain([(missing, is_gone.then_some(Place::Start))]).filter(|(numbers, _)| !numbers.is_empty());
         let mut starts = self.starts;
-        starts.extend(self.removed.iter().flat_map(|numbers| [numbers.start, numbers.end]));
+        let returned = self.returned.iter().map(|(numbers, _)| numbers);
+        starts.extend(self.removed.iter().chain(returned).flat_map(|numbers| [numbers.start, numbers.end]));
         starts.sort_unstable();
         let mut starts = starts.into_iter().peekable();
         let removed: Ranges = self.removed.into_iter().collect();
@@ -127,13 +137,20 @@ impl<'c> Characters<'c> {
                 while starts.next_if(|next| *next <= start).is_some() {}
                 let end = starts.peek().map_or(numbers.end, |next| numbers.end.min(*next));
                 let has_text = self.contribution.is_some_and(|contribution| !contribution.removed.contains(start));
-                let is_long = has_text && !text.is_empty();
+                let is_removed = removed.contains(start);
+                let mut supplied = "";
+                if !has_text && !is_removed && start < length {
+                    supplied = letters_from(&self.returned, start);
+                }
+
+                let letters = if has_text { &mut text } else { &mut supplied };
+                let is_long = !letters.is_empty();
                 let end = if is_long { end.min(start.saturating_add(RUN_CHARACTERS_MAX)) } else { end };
-                let taken = if has_text { take(&mut text, end - start) } else { "" };
+                let taken = take(letters, end - start);
                 runs.push(Run {
                     author,
                     numbers: start..end,
-                    text: if removed.contains(start) { "" } else { taken },
+                    text: if is_removed { "" } else { taken },
                     first_left: None,
                     first_right: None,
                     next_sibling: None,
@@ -142,6 +159,15 @@ impl<'c> Characters<'c> {
             }
         }
     }
+}
+
+/// Returns the supplied letters from this character on. Empty if no undo has supplied it.
+fn letters_from<'c>(returned: &[(Range<u64>, &'c str)], number: u64) -> &'c str {
+    let Some((numbers, mut text)) = returned.iter().find(|(numbers, _)| numbers.contains(&number)).cloned() else {
+        return "";
+    };
+    take(&mut text, number - numbers.start);
+    text
 }
 
 /// Links each run to its parent, and returns the first run without one. `places` has the runs that begin a block, in

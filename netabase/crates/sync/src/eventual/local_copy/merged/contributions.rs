@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::blank::{Blank, Reason, written_sequence};
-use super::fate::{FATE, Fate, Removal, Source};
+use super::fate::{Cause, FATE, Fate, Removal, Source};
 use super::plain_write::PlainWrite;
 use super::verdict::{Life, Verdict};
 use crate::error::Result;
+use crate::eventual::field_times::UndoId;
 use crate::eventual::local_copy::stored::contributions_to;
 use crate::eventual::row::{Content, Contribution, CurrentWrite, Generation, HybridTime, Row, WriterId};
 use crate::schema::RecordId;
@@ -57,6 +58,14 @@ impl Contributions {
         Contributions { plain, ..self }
     }
 
+    /// Returns them without the undone inserts that have missed one of these changes, which are not stored yet.
+    pub(crate) fn yielding_to<'r>(mut self, changes: impl Iterator<Item = &'r Row> + Clone) -> Self {
+        let undone = self.fate.removals.iter().filter(|removal| removal.cause == Cause::UndoneInsert);
+        let void = undone.filter(|removal| changes.clone().any(|row| removal.has_missed(row)));
+        self.fate.withdrawn.extend(void.filter_map(|removal| removal.id));
+        self
+    }
+
     /// Does nothing if the author has this contribution or a later one.
     pub(crate) fn add(&mut self, author: WriterId, sequence: u64, contribution: &Contribution) {
         if self.sequence_of(author) < Some(sequence) {
@@ -105,12 +114,20 @@ impl Contributions {
     /// Returns whether the record of these plain fields is over, whatever the other creations under its key have.
     pub(crate) fn has_ended(&self, plain: &PlainWrite) -> bool {
         let has_ended = |removal: &Removal| removal.has_seen(plain) && self.has_seen_contributions(removal);
-        Some(plain.generation.time) < self.fate.last_removed_epoch() || self.fate.removals.iter().any(has_ended)
+        Some(plain.generation.time) < self.fate.last_removed_epoch() || self.fate.wanted_removals().any(has_ended)
     }
 
     /// Returns the removals that have missed no change, oldest first.
     fn standing_removals(&self) -> Vec<&Removal> {
-        self.fate.removals.iter().filter(|removal| self.stands(removal)).collect()
+        self.fate.wanted_removals().filter(|removal| self.stands(removal)).collect()
+    }
+
+    /// Returns the id of the removal that alone keeps the record in the trash.
+    pub(crate) fn sole_removal_id(&self) -> Option<UndoId> {
+        let generation = self.plain.as_ref()?.generation;
+        let mut standing = self.standing_removals();
+        standing.retain(|removal| removal.generations.contains(&generation));
+        if let [removal] = standing[..] { removal.id } else { None }
     }
 
     fn stands(&self, removal: &Removal) -> bool {
@@ -124,7 +141,7 @@ impl Contributions {
     }
 
     /// Returns the removal of the record with these plain fields.
-    pub(crate) fn removal(&self, plain: &PlainWrite, now: HybridTime, is_move: bool) -> Removal {
+    pub(crate) fn removal(&self, plain: &PlainWrite, now: HybridTime, cause: Cause, id: Option<UndoId>) -> Removal {
         let counting = self.counting(plain.generation).map(|(_, _, it)| it.generation);
         let generations = BTreeSet::from_iter(counting.chain([plain.generation]));
         let of_record = self.iter().filter(|(_, _, it)| generations.contains(&it.generation));
@@ -134,9 +151,10 @@ impl Contributions {
             epoch: plain.generation.time,
             generations,
             sequences,
-            field_times: plain.times(),
+            field_times: plain.times().without_marks(),
             written_at: plain.time.next(0),
-            is_move,
+            cause,
+            id,
         }
     }
 

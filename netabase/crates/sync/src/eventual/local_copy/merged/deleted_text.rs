@@ -99,7 +99,7 @@ pub(crate) fn drop_deleted_text(
     key: &Bytes,
     bytes_max: usize,
 ) -> Result<usize> {
-    let Parts { draft, writes, merges, own } = parts;
+    let Parts { draft, writes, merges, own, .. } = parts;
     let fields = draft.program().merged_fields(record).filter(|fields| has_texts(*fields));
     let Some(fields) = fields.filter(|_| writes.changed_records().is_some()) else { return Ok(0) };
     let Some(generation) = draft.current(record, key)?.and_then(|write| write.generation) else { return Ok(0) };

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::blank::written_sequence;
 use super::plain_write::PlainWrite;
 use crate::error::Result;
-use crate::eventual::field_times::FieldTimes;
+use crate::eventual::field_times::{FieldTimes, UndoId};
 use crate::eventual::local_copy::stored::damaged;
 use crate::eventual::row::{Content, Contribution, Generation, HybridTime, Row, WriterId};
 use crate::schema::codec;
@@ -30,9 +30,12 @@ pub(crate) struct Fate {
     pub(crate) earlier_removals: BTreeMap<HybridTime, EarlierRemoval>,
     /// Contributions of others that the members have lost, with their sequences. Each one counts until its author stores it again.
     pub(crate) stand_ins: BTreeMap<WriterId, (u64, Contribution)>,
-    /// They follow the encoding of the other fields, if there are any.
+    /// They and `withdrawn` follow the encoding of the other fields, if there are any.
     #[serde(skip)]
     pub(crate) removals: BTreeSet<Removal>,
+    /// The removals that were undone. Each one counts like a removal that has missed a change.
+    #[serde(skip)]
+    pub(crate) withdrawn: BTreeSet<UndoId>,
 }
 
 /// What a copy had of a record when it removed it.
@@ -48,7 +51,18 @@ pub(crate) struct Removal {
     pub(crate) field_times: FieldTimes,
     /// The time of the write that the plain fields get with this removal.
     pub(crate) written_at: HybridTime,
-    pub(crate) is_move: bool,
+    pub(crate) cause: Cause,
+    /// The name under which it can be withdrawn.
+    pub(crate) id: Option<UndoId>,
+}
+
+/// The trash lists only the records that a user has removed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Cause {
+    Removal,
+    Move,
+    /// Nobody has asked to remove the changes of others, so a member accepts them.
+    UndoneInsert,
 }
 
 /// A removal of 0.1.x, which has ended authors instead of a record, next to a tombstone.
@@ -75,6 +89,18 @@ impl Removal {
     pub(crate) fn has_seen_contribution(&self, author: WriterId, sequence: u64, generation: Generation) -> bool {
         self.generations.contains(&generation) && self.sequences.get(&author) >= Some(&written_sequence(sequence))
     }
+
+    /// Returns whether a row changes the removed record, and this removal has not seen that.
+    pub(crate) fn has_missed(&self, row: &Row) -> bool {
+        let (author, sequence) = row.author();
+        match (row.content.contribution(), PlainWrite::of_row(row)) {
+            (Some(Contribution { generation, .. }), _) => {
+                self.generations.contains(generation) && !self.has_seen_contribution(author, sequence, *generation)
+            }
+            (None, Some(plain)) => self.generations.contains(&plain.generation) && !self.has_seen(&plain),
+            (None, None) => false,
+        }
+    }
 }
 
 impl Fate {
@@ -83,7 +109,7 @@ impl Fate {
         let mut rest = (contribution.generation == FATE).then_some(&contribution.changes[..])?;
         let mut fate: Fate = codec::decode_from(&mut rest).ok()?;
         if !rest.is_empty() {
-            fate.removals = codec::decode(rest).ok()?;
+            (fate.removals, fate.withdrawn) = codec::decode(rest).ok()?;
         }
         Some(fate)
     }
@@ -98,14 +124,15 @@ impl Fate {
 
     pub(crate) fn encode(&self) -> Result<Bytes> {
         let mut encoded = codec::encode(self).map_err(|_| damaged())?;
-        if !self.removals.is_empty() {
-            codec::encode_into(&self.removals, &mut encoded).map_err(|_| damaged())?;
+        if !self.removals.is_empty() || !self.withdrawn.is_empty() {
+            codec::encode_into(&(&self.removals, &self.withdrawn), &mut encoded).map_err(|_| damaged())?;
         }
         Ok(encoded.into())
     }
 
     pub(crate) fn join(&mut self, other: &Fate) {
         self.removals.extend(other.removals.iter().cloned());
+        self.withdrawn.extend(&other.withdrawn);
         self.opened.extend(&other.opened);
         for (time, theirs) in &other.earlier_removals {
             let ours = self.earlier_removals.entry(*time).or_default();
@@ -119,6 +146,15 @@ impl Fate {
                 self.stand_ins.insert(*author, theirs.clone());
             }
         }
+    }
+
+    pub(crate) fn is_withdrawn(&self, removal: &Removal) -> bool {
+        removal.id.is_some_and(|id| self.withdrawn.contains(&id))
+    }
+
+    /// Returns the removals that nobody has withdrawn, oldest first.
+    pub(crate) fn wanted_removals(&self) -> impl Iterator<Item = &Removal> {
+        self.removals.iter().filter(|removal| !self.is_withdrawn(removal))
     }
 
     /// Returns the greatest epoch of a removed record. All earlier ones are over.
@@ -138,7 +174,8 @@ impl Fate {
 
     /// Returns whether the writer of this fate has removed the record, and has done nothing else to it.
     pub(crate) fn is_only_removal(&self) -> bool {
-        self.stand_ins.is_empty() && (!self.removals.is_empty() || !self.ended_by_earlier_removals().is_empty())
+        let removes = self.wanted_removals().next().is_some() || !self.ended_by_earlier_removals().is_empty();
+        removes && self.stand_ins.is_empty()
     }
 
     /// Returns the sources that the removals of 0.1.x have ended, each with the time of the last one.
@@ -186,11 +223,12 @@ mod tests {
             earlier_removals: [(HybridTime(9), EarlierRemoval { ended, undone_at: HybridTime(10), plain_hash: None })]
                 .into(),
             stand_ins: [(WriterId(8), (3, lost))].into(),
-            removals: BTreeSet::new(),
+            ..Fate::default()
         };
         assert_eq!(fate_of(first.clone()).as_ref(), Some(&expected));
 
-        let second = [&first[..], &[1, 20, 1, 1, 1, 6, 1, 7, 4, 11, 0, 12, 0]].concat();
+        let second = [&first[..], &[1, 20, 1, 1, 1, 6, 1, 7, 4, 11, 0, 12, 2, 1, 0, 0], &[1, 0, 0]].concat();
+        expected.withdrawn.insert(UndoId::default());
         expected.removals.insert(Removal {
             time: HybridTime(20),
             epoch: HybridTime(1),
@@ -198,7 +236,8 @@ mod tests {
             sequences: [(WriterId(7), 4)].into(),
             field_times: FieldTimes::all(HybridTime(11)),
             written_at: HybridTime(12),
-            is_move: false,
+            cause: Cause::UndoneInsert,
+            id: Some(UndoId::default()),
         });
         assert_eq!(expected.encode().expect("plain data always encodes"), second);
         assert_eq!(fate_of(second), Some(expected));

@@ -130,7 +130,8 @@ fn combination_with(
     // are 9 and 5, and neither write has both values. If it has set `done` at 2, too, the later write has all changes.
     let mut joined_times = later_times.join(&earlier_times);
     let last = row.timestamp.time.max(stored.timestamp.time);
-    if joined_times == later_times.join(&later_times) || last == HybridTime::MAX {
+    let own_times = later_times.join(&later_times);
+    if joined_times == own_times || last == HybridTime::MAX {
         return Ok(None);
     }
 
@@ -142,6 +143,9 @@ fn combination_with(
     let only_return = (returned_at > later_times.returned_at()).then(|| (later.clone(), later_times.clone()));
     let is_readable = |value: &Bytes| !program.needs_other_program(record, Some(value));
     let written = match (is_readable(later), is_readable(earlier)) {
+        _ if joined_times.has_times_of(&own_times.with_return(returned_at)) => {
+            Some((later.clone(), later_times.with_undos_of(&joined_times)))
+        }
         (_, true) if program.separate_fields(record).is_none() => {
             let value =
                 completed_value(program, record, earlier, &earlier_times, later).unwrap_or_else(|| earlier.clone());
@@ -157,7 +161,7 @@ fn combination_with(
                 joined_times.set_program(version);
             }
 
-            let is_taken = |field| earlier_times.of(field) > later_times.of(field);
+            let is_taken = |field| earlier_times.wins(field, &later_times);
             combine(program, record, values, is_taken).map(|value| (value, joined_times))
         }
         // Only a newer program can combine them. It must still get the earlier write.

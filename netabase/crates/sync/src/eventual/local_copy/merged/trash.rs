@@ -7,13 +7,14 @@
 use bytes::Bytes;
 
 use super::contributions::Contributions;
-use super::fate::Fate;
+use super::fate::{Cause, Fate, Removal};
 use super::join::Join;
 use super::own_fates::store_fate;
 use super::plain_write::PlainWrite;
 use super::verdict::{Life, Verdict};
 use crate::command::{Applied, Outcome, Refusal};
 use crate::error::Result;
+use crate::eventual::field_times::UndoId;
 use crate::eventual::layout;
 use crate::eventual::local_copy::device::later_writes::{LaterWrite, value_to_read};
 use crate::eventual::local_copy::draft::CopyDraft;
@@ -31,18 +32,33 @@ pub(crate) fn move_to_trash(
     parts: &mut Parts<'_>,
     (record, key): (RecordId, &Bytes),
     plain: &PlainWrite,
-    is_move: bool,
+    cause: Cause,
+    id: Option<UndoId>,
 ) -> Result<()> {
     let stored = Contributions::load(parts.draft.rows(), record, key)?;
     if stored.verdict().life != Life::Live {
         return Ok(());
     }
 
-    let removal = stored.removal(plain, HybridTime::of_clock(parts.draft.now_ms()), is_move);
+    let removal = stored.removal(plain, HybridTime::of_clock(parts.draft.now_ms()), cause, id);
     store_fate(parts, record, key, Fate::of_removals([removal]))?;
     if parts.writes.scopes().role() != CopyRole::Device {
         follow_removal(parts, record, key)?;
     }
+    parts.merges.join_later(record, key);
+    parts.merges.join_changed(&mut parts.draft, parts.writes)
+}
+
+/// Undoes the removal with this id, if it keeps its record in the trash. The removals of others stay.
+pub(crate) fn withdraw_removal(parts: &mut Parts<'_>, record: RecordId, key: &Bytes, id: UndoId) -> Result<()> {
+    let stored = Contributions::load(parts.draft.rows(), record, key)?;
+    let Some(plain) = PlainWrite::load(parts.draft.rows(), record, key)? else { return Ok(()) };
+    let is_named = |removal: &Removal| removal.id == Some(id) && removal.generations.contains(&plain.generation);
+    if !stored.fate().wanted_removals().any(is_named) || !matches!(stored.verdict().life, Life::Removed { .. }) {
+        return Ok(());
+    }
+
+    store_fate(parts, record, key, Fate { withdrawn: [id].into(), ..Fate::default() })?;
     parts.merges.join_later(record, key);
     parts.merges.join_changed(&mut parts.draft, parts.writes)
 }
@@ -81,7 +97,7 @@ pub(crate) struct Trashed {
     /// In the version in which this program reads it.
     pub(crate) value: Bytes,
     pub(crate) removed_at: HybridTime,
-    pub(crate) is_move: bool,
+    pub(crate) cause: Cause,
     plain: PlainWrite,
     verdict: Verdict,
 }
@@ -97,7 +113,7 @@ impl Trashed {
         };
         let contributions = Contributions::load(draft.rows(), record, key)?;
         let verdict = contributions.verdict();
-        let Life::Removed { time: removed_at, is_move } = verdict.life else { return Ok(None) };
+        let Life::Removed { time: removed_at, cause } = verdict.life else { return Ok(None) };
 
         let readable = value_to_read(draft, record, key, written)?;
         if draft.program().needs_other_program(record, Some(&readable)) {
@@ -105,7 +121,7 @@ impl Trashed {
         }
         let restored = contributions.with_plain(Some(plain.restored_at(Some(HybridTime::MAX))));
         let value = Join::of(&restored, fields, plain.generation).fields.value(&readable).ok();
-        Ok(value.map(|value| Trashed { write, value, removed_at, is_move, plain, verdict }))
+        Ok(value.map(|value| Trashed { write, value, removed_at, cause, plain, verdict }))
     }
 
     /// Returns whether this is the record with this generation, or has merged with it.

@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::blank::BLANK;
-use super::fate::{FATE, Fate, Removal, Source};
+use super::fate::{Cause, FATE, Fate, Removal, Source};
 use crate::eventual::row::{Generation, HybridTime, WriterId};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub(crate) enum Life {
     #[default]
     Live,
     /// The record is in the trash.
-    Removed { time: HybridTime, is_move: bool },
+    Removed { time: HybridTime, cause: Cause },
     /// The key has had a later record, whose plain fields have not arrived.
     Replaced,
 }
@@ -51,7 +51,7 @@ impl Verdict {
             verdict.removed.extend(removal.generations.iter().map(|generation| (*generation, removal.time)));
             verdict.removed_authors.extend(removal.sequences.keys());
             if shown.is_some_and(|shown| removal.generations.contains(&shown)) {
-                verdict.life = Life::Removed { time: removal.time, is_move: removal.is_move };
+                verdict.life = Life::Removed { time: removal.time, cause: removal.cause };
             }
         }
 

@@ -85,7 +85,13 @@ pub(crate) fn write_merged(
     let (writer, sequence) = next_author(parts, record, &key, generation, &join.verdict)?;
     let draft = &parts.draft;
     let own_write = OwnWrite { writer: writer.0, sequence };
+    let mut inverse = None;
     let contribute = |join: &mut Join| match &beginning {
+        None if parts.recorder.is_some() => {
+            let contribution;
+            (contribution, inverse) = join.fields.contribute_undoably(write.payload(), own_write)?.unzip();
+            Ok(contribution)
+        }
         None => join.fields.contribute(write.payload(), own_write),
         Some(beginning) if beginning.lacks_values => {
             join.fields.contribute(&merge::as_changes(fields, write.payload())?, own_write)
@@ -139,6 +145,9 @@ pub(crate) fn write_merged(
         let effect =
             Effect { changes: std::mem::take(&mut effect.changes), original: effect.original.clone(), stuck: None };
         store_contribution(parts, record, &key, (writer, sequence), Contribution { generation, changes }, effect)?;
+    }
+    if let Some((recorder, inverse)) = parts.recorder.as_mut().zip(inverse) {
+        recorder.note_contribution((writer, sequence), inverse);
     }
     if let Some(beginning) = beginning {
         beginning.store(parts, record, &key)?;

@@ -52,7 +52,7 @@ pub(crate) fn merge_row(parts: &mut Parts<'_>, row: &Row) -> Result<RowOutcome> 
     }
     prepare_blank(parts, row)?;
 
-    let Parts { draft, writes, merges, own } = parts;
+    let Parts { draft, writes, merges, own, .. } = parts;
     if own.contains(writes.scopes(), row.timestamp.writer) {
         return Ok(RowOutcome::Refused(RefusedRow::Invalid("this node has not made this write".to_owned())));
     }
@@ -109,7 +109,7 @@ pub(crate) fn may_combine(draft: &CopyDraft<'_>, writes: &Writes, row: &Row, sto
 
 /// Stores the content of a row at its time as the next write of this node.
 pub(crate) fn store_as_own(parts: &mut Parts<'_>, row: Row, replaced: Option<&CurrentWrite>) -> Result<RowOutcome> {
-    let Parts { draft, writes, merges, own } = parts;
+    let Parts { draft, writes, merges, own, .. } = parts;
     let Row { record, key, timestamp, content, field_times, .. } = row;
     let row = Row { field_times, ..own.next_row(draft, writes, record, key, timestamp.time, content)? };
     if let Err(refused) = check_row_size(draft.program(), &row) {

@@ -29,7 +29,11 @@ pub(crate) struct Accepted {
 
 impl Accepted {
     pub(crate) fn rows(&self) -> impl Iterator<Item = &Row> {
-        self.write.iter().chain(&self.contributions).chain(&self.hidden)
+        self.changes().chain(&self.hidden)
+    }
+
+    pub(super) fn changes(&self) -> impl Iterator<Item = &Row> + Clone {
+        self.write.iter().chain(&self.contributions)
     }
 
     /// Returns the generation that the record would have. `None` if there would be none.
@@ -64,7 +68,8 @@ impl Accepted {
         }
 
         merges.forget(record, key);
-        let mut contributions = Contributions::load_with(draft.rows(), record, key, &self.hidden)?;
+        let mut contributions =
+            Contributions::load_with(draft.rows(), record, key, &self.hidden)?.yielding_to(self.changes());
         if let Some(row) = &self.write {
             contributions = contributions.with_plain(PlainWrite::of_row(row));
         }

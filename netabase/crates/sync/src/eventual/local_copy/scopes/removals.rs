@@ -1,4 +1,4 @@
-//! Judges an upload to a record with merged fields by the removals of that record.
+//! Judges an upload to a record by the removals of that record.
 //!
 //! | The upload | The member |
 //! | --- | --- |
@@ -6,20 +6,24 @@
 //! | removes a record, and has missed a change | stores that. The record stays, and the app gets its removal back |
 //! | does the same, and creates a new record under the key | refuses it |
 //! | changes a record and removes it | keeps the changes for a restore, if the rule allows them |
+//! | changes a record whose insert was undone | accepts it, and the record stays |
 
 use bytes::Bytes;
 
 use super::preview::{Accepted, NotStored, Stored, invalid};
 use crate::error::Result;
 use crate::eventual::WriteRefusal;
+use crate::eventual::field_times::{Ending, FieldTimes};
 use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::merged::{
-    Contributions, FATE, Fate, Join, Life, PlainWrite, Removal, Verdict, changes_fates,
+    Cause, Contributions, FATE, Fate, Join, Life, PlainWrite, Removal, Verdict, changes_fates,
 };
 use crate::eventual::local_copy::parts::Parts;
+use crate::eventual::local_copy::precedence::Precedence;
 use crate::eventual::local_copy::replication::read_content;
 use crate::eventual::local_copy::rights::User;
-use crate::eventual::row::{Content, Contribution, Generation, HybridTime, Row};
+use crate::eventual::local_copy::stored::stored_times;
+use crate::eventual::row::{Content, Contribution, CurrentWrite, Generation, HybridTime, Row};
 use crate::eventual::scopes::AHEAD_MS_MAX;
 
 /// What becomes of a removal in an upload.
@@ -55,6 +59,35 @@ pub(super) fn with_member_times(rows: &[Row], sent: Option<&Row>, now_ms: u64) -
     Ok(rows)
 }
 
+/// Fails if a write to a record without merged fields changes one that this member has removed, or is a removal that has missed a change.
+pub(super) fn check_against_removals(
+    draft: &CopyDraft<'_>,
+    row: &Row,
+    stored: &CurrentWrite,
+    precedence: &Precedence,
+) -> Result<(), NotStored> {
+    if !matches!(precedence, Precedence::Stored | Precedence::Received) {
+        return Ok(());
+    }
+    if row.content == Content::Removal {
+        let is_undone_insert = row.field_times.as_ref().is_some_and(|times| *times.ending() == Ending::UndoneInsert);
+        let is_refused = *precedence == Precedence::Stored && !is_undone_insert;
+        return if is_refused { Err(WriteRefusal::Changed.into()) } else { Ok(()) };
+    }
+
+    let times = row.field_times.clone().unwrap_or(FieldTimes::all(row.timestamp.time));
+    let stored_times = stored.times(stored_times(draft.rows(), stored.position())?);
+    let is_removed = if stored_times.is_of_removal() && !stored_times.has_replaced(&times) {
+        let seen = stored_times.seen_by_removal(&[]);
+        let is_edit = times.rest() <= seen.rest() && times.returned_at() <= seen.returned_at();
+        let is_wanted = *stored_times.ending() != Ending::UndoneInsert && !stored_times.is_undone_by(&times);
+        *precedence == Precedence::Received && is_edit && is_wanted
+    } else {
+        *precedence == Precedence::Stored
+    };
+    if is_removed { Err(WriteRefusal::Removed.into()) } else { Ok(()) }
+}
+
 /// Leaves only the rows that would count, and those that the trash keeps. `sent` are the plain fields in the upload.
 pub(super) fn judge_removals(
     parts: &mut Parts<'_>,
@@ -78,13 +111,16 @@ pub(super) fn judge_removals(
     }
 
     let rows = parts.draft.rows();
-    let before = Contributions::load(rows, stored.record, stored.key)?;
-    own.removals.retain(|removal| !before.fate().removals.contains(removal));
+    let before = Contributions::load(rows, stored.record, stored.key)?.yielding_to(accepted.changes());
+    let with_fates =
+        Contributions::load_with(rows, stored.record, stored.key, &accepted.hidden)?.yielding_to(accepted.changes());
+    own.removals
+        .retain(|removal| !before.fate().removals.contains(removal) && !with_fates.fate().is_withdrawn(removal));
     let upload = Judged {
         draft: &parts.draft,
         stored,
         stored_plain: PlainWrite::load(rows, stored.record, stored.key)?,
-        with_fates: Contributions::load_with(rows, stored.record, stored.key, &accepted.hidden)?,
+        with_fates,
         before,
         own,
         sent,
@@ -101,7 +137,7 @@ struct Judged<'j, 'c> {
     before: Contributions,
     /// The stored contributions and the uploaded fates. An uploaded change must not cancel a removal that the member has.
     with_fates: Contributions,
-    /// The uploaded fates, without the removals that the member has.
+    /// The uploaded fates, without the removals that were undone, or that the member has.
     own: Fate,
     sent: Option<&'j PlainWrite>,
 }
@@ -132,7 +168,7 @@ impl Judged<'_, '_> {
         let unedited = self.sent.map(|sent| self.without_edits(sent));
         let mut ended_write = None;
         if let Some(sent) = self.sent.filter(|_| unedited.as_ref().is_some_and(|plain| self.is_over(plain))) {
-            if !self.with_fates.fate().removals.iter().any(|removal| removal.has_seen(sent)) {
+            if !self.with_fates.fate().wanted_removals().any(|removal| removal.has_seen(sent)) {
                 return Err(WriteRefusal::Removed.into());
             }
             ended_write = accepted.write.take();
@@ -220,7 +256,8 @@ impl Judged<'_, '_> {
         let Some(shown) = self.shown_generation() else { return RemovalEffect::AsSent };
         let returned_at = self.sent.and_then(|sent| sent.times().returned_at());
         let mut removals = self.own.removals.iter().filter(|removal| removal.generations.contains(&shown));
-        let is_wanted = removals.any(|removal| removal.field_times.returned_at() >= returned_at);
+        let is_wanted =
+            removals.any(|it| it.cause != Cause::UndoneInsert && it.field_times.returned_at() >= returned_at);
         if is_wanted && self.with_fates.verdict().life == Life::Live {
             RemovalEffect::Void
         } else {
@@ -244,7 +281,7 @@ fn take_ended(
         let counts = shown.is_some_and(|shown| verdict.counts(shown, generation, author));
         if counts && sequence >= verdict.stand_in(author) {
             accepted.contributions.push(row);
-        } else if fate.removals.iter().any(|removal| removal.has_seen_contribution(author, sequence, generation)) {
+        } else if fate.wanted_removals().any(|removal| removal.has_seen_contribution(author, sequence, generation)) {
             ended.push(row);
         } else if sent.is_none_or(|sent| sent.generation.time == generation.time) {
             // Otherwise the device has created a new record, and has handed this change to its app.

@@ -18,7 +18,7 @@ use bytes::Bytes;
 
 use super::pages::scope_vector;
 use super::preview::{Accepted, NotStored, Stored, invalid, preview_with_waiting};
-use super::removals::{RemovalEffect, judge_removals, with_member_times};
+use super::removals::{RemovalEffect, check_against_removals, judge_removals, with_member_times};
 use super::sizes::{REMOVED_FACTOR, Room};
 use crate::error::Result;
 use crate::eventual::WriteRefusal;
@@ -33,7 +33,7 @@ use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::precedence::Precedence;
 use crate::eventual::local_copy::replication::{check_row_size, read_content, store_as_own, written_row};
 use crate::eventual::local_copy::rights::User;
-use crate::eventual::local_copy::stored::{contribution_by, stored_contribution, stored_times, stored_value};
+use crate::eventual::local_copy::stored::{contribution_by, stored_contribution, stored_value};
 use crate::eventual::local_copy::versions::{complete, is_invisible, refuse_unread, removed_value};
 use crate::eventual::local_copy::writes::Writes;
 use crate::eventual::row::{Content, CurrentWrite, HybridTime, Row, WriterId};
@@ -238,8 +238,9 @@ fn accept(
         vtable.check_value(value).map_err(invalid)?;
     }
 
-    let is_restore =
-        is_merged && before.is_none() && sent_plain.is_some_and(|sent| sent.times().returned_at().is_some());
+    let undoes_removal = accepted.hidden.iter().filter_map(Fate::of_row).any(|fate| !fate.withdrawn.is_empty());
+    let has_return = undoes_removal || sent_plain.is_some_and(|sent| sent.times().returned_at().is_some());
+    let is_restore = is_merged && before.is_none() && has_return;
     // The contributions and their join.
     let restored_bytes = after.value.as_ref().filter(|_| is_restore).map_or(0, |value| 2 * value.len() as u64);
     if let Some(bytes_max) = rules.scope_bytes_max.filter(|_| after.value.is_some() || !accepted.hidden.is_empty()) {
@@ -449,38 +450,13 @@ fn winning_write(
     Ok(precedence.joint_write(draft, writes, &row, stored)?.or(is_later.then_some(row)))
 }
 
-/// Fails if a write to a record without merged fields changes one that this member has removed, or is a removal that has missed a change.
-fn check_against_removals(
-    draft: &CopyDraft<'_>,
-    row: &Row,
-    stored: &CurrentWrite,
-    precedence: &Precedence,
-) -> Result<(), NotStored> {
-    if !matches!(precedence, Precedence::Stored | Precedence::Received) {
-        return Ok(());
-    }
-    if row.content == Content::Removal {
-        return if *precedence == Precedence::Stored { Err(WriteRefusal::Changed.into()) } else { Ok(()) };
-    }
-
-    let times = row.field_times.clone().unwrap_or(FieldTimes::all(row.timestamp.time));
-    let stored_times = stored.times(stored_times(draft.rows(), stored.position())?);
-    let is_removed = if stored_times.is_of_removal() && !stored_times.has_replaced(&times) {
-        let seen = stored_times.seen_by_removal(&[]);
-        *precedence == Precedence::Received && times.rest() <= seen.rest() && times.returned_at() <= seen.returned_at()
-    } else {
-        *precedence == Precedence::Stored
-    };
-    if is_removed { Err(WriteRefusal::Removed.into()) } else { Ok(()) }
-}
-
 /// Returns the field times of an uploaded write, without the entries that its record type has no use for.
 fn accepted_times(draft: &CopyDraft<'_>, row: &Row) -> Option<FieldTimes> {
     let times = row.field_times.as_ref()?;
     let names = draft.program().separate_fields(row.record).map_or(&[][..], |fields| fields.names);
     if row.content == Content::Removal {
         let seen = times.seen_by_removal(names).within(names, row.timestamp.time);
-        return times.is_of_removal().then(|| FieldTimes::of_removal(&seen));
+        return times.is_of_removal().then(|| FieldTimes::of_removal(&seen).with_ending(times.ending().clone()));
     }
     (!draft.program().is_written_whole(row.record)).then(|| times.within(names, row.timestamp.time))
 }
