@@ -89,6 +89,7 @@ mod origins;
 mod problem;
 mod read;
 mod request;
+mod trash;
 mod watch;
 mod write;
 
@@ -207,6 +208,8 @@ impl Api {
             .route("/count/{type}", get(read::count))
             .route("/totals/{type}", get(read::totals))
             .route("/totals_by/{type}", get(read::totals_by))
+            .route("/trash/{type}", get(trash::page))
+            .route("/trash/{type}/{key}", post(trash::restore))
             .route("/watch/{type}", get(watch::watch))
             .route("/transaction", post(write::transaction))
             .method_not_allowed_fallback(async move || no_route(StatusCode::METHOD_NOT_ALLOWED))

@@ -18,9 +18,13 @@ pub(super) async fn document(
     let (mut components, mut paths) = (Components::new(own_schemas()), Map::new());
     let types = call.caller.types()?;
     for record_type in &types {
-        let schemas = components.add(call.caller.version(&record_type.name)?);
+        let version = call.caller.version(&record_type.name)?;
+        let schemas = components.add(version);
         paths.extend(routes_of(record_type, &schemas));
         paths.extend(totals_routes(record_type));
+        if version.has_merged_fields() {
+            paths.extend(trash_routes(record_type, &schemas));
+        }
     }
     let agreed: Vec<&str> = types.iter().filter(|known| !known.eventual).map(|known| &*known.name).collect();
     if !agreed.is_empty() {
@@ -77,13 +81,7 @@ fn routes_of(
     let route = |verb: &str, summary| Route::new(format!("{verb}_{name}"), name, summary);
     let selecting = |verb, summary| route(verb, summary).with(selection(record_type)).with([stale()]);
     let agreed = |headers: Vec<Value>| headers.into_iter().filter(|_| !record_type.eventual);
-    let spelled = if *key == json!({}) { typed("string") } else { key.clone() };
-    let in_path = [parameter(
-        "path",
-        "key",
-        spelled,
-        "7, Paris, or a JSON array if it has several fields. Write a text that begins with a quote as a JSON string",
-    )];
+    let in_path = [key_in_path(key)];
     let if_none_match = || header("If-None-Match", "`*`, or the ETag that the record must not have");
     let conditions =
         || vec![header("If-Match", "`*`, or the ETag that the record must have"), if_none_match(), idempotency_key()];
@@ -125,6 +123,29 @@ fn routes_of(
         ),
         (format!("/watch/{name}"), json!({"get": watch.with_token_in_query().returns("200", events).0})),
     ]
+}
+
+fn key_in_path(key: &Value) -> Value {
+    let spelled = if *key == json!({}) { typed("string") } else { key.clone() };
+    let description =
+        "7, Paris, or a JSON array if it has several fields. Write a text that begins with a quote as a JSON string";
+    parameter("path", "key", spelled, description)
+}
+
+fn trash_routes(record_type: &JsonType, RecordSchemas { record, key, .. }: &RecordSchemas) -> [(String, Value); 2] {
+    let name = &record_type.name;
+    let entry =
+        Components::object([("key", key.clone()), ("record", record.clone()), ("removed_at", typed("integer"))]);
+    let page = Components::object([("records", array(entry)), ("next", typed(["string", "null"]))]);
+
+    let list = Route::new(format!("trash_{name}"), name, "Read a page of the removed records that can be restored")
+        .with(selection(record_type))
+        .with([parameter("query", "page", typed("string"), "The `next` of the page before")])
+        .returns_json("200", page);
+    let restore = Route::new(format!("restore_{name}"), name, "Restore a record from the trash")
+        .with([key_in_path(key)])
+        .returns("204", json!({"description": "The record is back"}));
+    [(format!("/trash/{name}"), json!({"get": list.0})), (format!("/trash/{name}/{{key}}"), json!({"post": restore.0}))]
 }
 
 /// A type without indexes and filters has none.

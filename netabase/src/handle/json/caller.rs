@@ -7,6 +7,7 @@
 mod changes;
 mod operations;
 mod tag;
+mod trash;
 
 use std::sync::Arc;
 

@@ -17,6 +17,7 @@ use super::{Note, Records, issue, new_issue};
 
 test_in_simulation!(
     a_user_reaches_only_own_scopes,
+    a_user_lists_and_restores_only_own_trash,
     a_user_waits_for_the_migration_steps_of_a_type,
     a_type_can_be_served_while_its_step_is_pending
 );
@@ -166,6 +167,35 @@ async fn a_user_reaches_only_own_scopes() -> Result<()> {
     }
     user.send("POST", "records/note", note("team")).await.ok();
     assert_eq!(db.query(boards::Note::by_text("second")).await?, [boards::Note::of("team", 2, "second")]);
+    cluster.shutdown().await
+}
+
+async fn a_user_lists_and_restores_only_own_trash() -> Result<()> {
+    let cluster = Cluster::<Boards>::start(1).client_rules(boards::rules()).await?;
+    let db = cluster.node(0);
+    db.put_records([Grant::of("ada", "team", true), Grant::of("ada", "news", false)]).await?;
+    let card = |board| boards::Card { text: "x".repeat(300_000).into(), ..boards::Card::of(board, 1) };
+    db.put_records(["team", "news", "secret"].map(card)).await?;
+    db.remove_records(boards::Card::all()).await?;
+    let admin = HttpUser::of_api(Api::new(db.json()?).with_client_rules()?)?;
+    let user = admin.with_token("user ada");
+
+    let mut keys = Vec::new();
+    let mut path = Some("trash/card".to_owned());
+    while let Some(next) = path {
+        let page = user.get(&next).await.ok();
+        keys.extend(page["records"].as_array().into_iter().flatten().map(|removed| removed["key"].clone()));
+        path = page["next"].as_str().map(|token| format!("trash/card?page={token}"));
+    }
+    assert_eq!(keys, [json!(["news", 1]), json!(["team", 1])]);
+    assert_eq!(user.get("trash/note").await.status, 400);
+
+    let of_board = |board| format!("trash/card/%5B%22{board}%22,1%5D");
+    for (board, status) in [("secret", 404), ("news", 403), ("team", 204), ("team", 404)] {
+        assert_eq!(user.send("POST", &of_board(board), "").await.status, status, "{board}");
+    }
+    assert_eq!(admin.send("POST", &of_board("secret"), "").await.status, 204);
+    assert!(db.query(boards::Card::all()).await? == ["secret", "team"].map(card));
     cluster.shutdown().await
 }
 
