@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use netabase::testing::Random;
-use netabase::{Netabase, NetabaseSchema, Result, Text, TextEditor, TextEvent};
+use netabase::{Netabase, NetabaseSchema, Record as _, Result, Text, TextEditor, TextEvent};
 use serde::{Deserialize, Serialize};
 
 pub(super) const TEAM: u64 = 1;
@@ -16,8 +16,6 @@ pub(super) struct OldNote {
     #[netabase(key)]
     pub(super) id: u64,
     pub(super) title: String,
-    pub(super) is_trashed: bool,
-    pub(super) touched_on: u64,
     #[netabase(merge)]
     pub(super) body: Text,
 }
@@ -30,8 +28,6 @@ pub(super) struct Note {
     #[netabase(key)]
     id: u64,
     title: String,
-    is_trashed: bool,
-    touched_on: u64,
     #[netabase(merge)]
     body: Text,
     #[netabase(since = 2)]
@@ -64,17 +60,16 @@ macro_rules! in_app {
 
 impl App {
     pub(super) async fn notes(&self) -> Result<Vec<OldNote>> {
-        use netabase::Record as _;
         in_app!(self, |db| {
-            let old = |N { team, id, title, is_trashed, touched_on, body, .. }| OldNote {
-                team,
-                id,
-                title,
-                is_trashed,
-                touched_on,
-                body,
-            };
+            let old = |N { team, id, title, body, .. }| OldNote { team, id, title, body };
             Ok(db.query(N::all()).await?.into_iter().map(old).collect())
+        })
+    }
+
+    pub(super) async fn trash(&self) -> Result<Vec<OldNote>> {
+        in_app!(self, |db| {
+            let old = |N { team, id, title, body, .. }| OldNote { team, id, title, body };
+            Ok(db.trash(N::all()).await?.iter().map(|removed| old(removed.record().clone())).collect())
         })
     }
 
@@ -86,12 +81,8 @@ impl App {
         in_app!(self, |db| db.open_text::<N>((TEAM, id), |note| &note.body).await)
     }
 
-    /// A click. Returns whether the note exists.
-    pub(super) async fn set_trashed(&self, id: u64, is_trashed: bool, day: u64) -> Result<bool> {
-        in_app!(self, |db| {
-            let click = move |note: &mut N| (note.is_trashed, note.touched_on) = (is_trashed, day);
-            Ok(db.update_record::<N>((TEAM, id), click).await?.is_some())
-        })
+    pub(super) async fn restore(&self, id: u64) -> Result<()> {
+        in_app!(self, |db| db.restore_from_trash::<N>((TEAM, id)).await.map(drop))
     }
 
     /// A form, which is open until `submitted` ends.
@@ -103,17 +94,27 @@ impl App {
         })
     }
 
-    pub(super) async fn remove(&self, id: u64) -> Result<()> {
-        in_app!(self, |db| db.remove_record::<N>((TEAM, id)).await.map(drop))
+    pub(super) async fn remove(&self, id: u64, is_undone: bool) -> Result<()> {
+        in_app!(self, |db| {
+            let step = db.undo_step();
+            step.remove_record::<N>((TEAM, id)).await?;
+            if is_undone {
+                tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+                step.undo().await?;
+            }
+            Ok(())
+        })
     }
 
-    /// Returns how many there were.
-    pub(super) async fn retry_refused_writes(&self, day: u64) -> Result<usize> {
+    /// Returns how many there were. A removal that has missed a change is dismissed.
+    pub(super) async fn retry_refused_writes(&self) -> Result<usize> {
         in_app!(self, |db| {
             let refused = db.refused_writes::<N>().await?;
             for write in &refused {
-                db.retry_refused_write(write.id).await?;
-                db.update_record::<N>((TEAM, write.key.id), move |note| note.touched_on = day).await?;
+                match write.record {
+                    Some(_) => db.retry_refused_write(write.id).await?,
+                    None => db.dismiss_refused_write(write.id).await?,
+                }
             }
             Ok(refused.len())
         })

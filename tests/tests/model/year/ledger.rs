@@ -16,8 +16,8 @@ pub(super) struct Ledger {
     /// These may be there or not.
     excused: BTreeSet<String>,
     ticked_lines: BTreeSet<String>,
-    /// The notes whose last click has put them into the trash.
-    trashed: BTreeSet<u64>,
+    /// The words that a user has seen when removing their note.
+    removed: BTreeSet<String>,
 }
 
 /// Returns the name of the line at this position, if it is complete.
@@ -53,19 +53,14 @@ impl Ledger {
         self.excused.insert(word);
     }
 
-    pub(super) fn on_trashed(&mut self, note: u64, is_trashed: bool) {
-        if is_trashed {
-            self.trashed.insert(note);
-        } else {
-            self.trashed.remove(&note);
-        }
+    pub(super) fn on_removed(&mut self, note: &OldNote) {
+        self.removed.extend(note.body.split_whitespace().map(str::to_owned));
     }
 
-    /// The server has removed this note. That ends only the words which it has seen.
+    /// The trash of the server has dropped this note. That ends only the words which a remover has seen.
     pub(super) fn on_emptied(&mut self, note: &OldNote) {
-        if self.trashed.contains(&note.id) {
-            self.excused.extend(note.body.split_whitespace().map(str::to_owned));
-        }
+        let words = note.body.split_whitespace().filter(|word| self.removed.contains(*word));
+        self.excused.extend(words.map(str::to_owned));
     }
 
     pub(super) fn check(&self, notes: &[OldNote]) -> Checked {

@@ -11,8 +11,6 @@ use super::ledger::{Ledger, line_at};
 use crate::Checked;
 
 const DAYS: u64 = 365;
-/// The trash shows a note for 30 days. The server removes it after as many again, which no device stays offline.
-const TRASH_DAYS: u64 = 30;
 const OFFLINE_DAYS_MAX: u64 = 25;
 /// A device waits for five minutes for the lost writes of others.
 const PATIENCE: Duration = Duration::from_secs(1_800);
@@ -31,6 +29,8 @@ struct World {
     server: App,
     machines: Vec<Machine>,
     backup: Option<DirectoryCopy>,
+    /// That of the server, at the end of the last day.
+    trash: Vec<OldNote>,
     ledger: Ledger,
     day: u64,
     random: Random,
@@ -62,7 +62,9 @@ pub(super) async fn play_year(mut random: Random) -> Checked {
 
     world.machines.iter_mut().for_each(|machine| machine.offline_until = 0);
     world.begin_day(world.day + 1);
-    let notes = world.settle().await?;
+    let mut notes = world.settle().await?;
+    world.look_into_trash().await?;
+    notes.extend(world.trash);
     skew_clock(0);
     world.ledger.check(&notes)
 }
@@ -88,7 +90,16 @@ impl World {
 
         cluster.delay_messages(Duration::ZERO..Duration::from_millis(1 + random.below(150)));
         let server = App::Old(cluster.node(0));
-        Ok(World { cluster, server, machines, backup: None, ledger: Ledger::default(), day: 0, random })
+        Ok(World {
+            cluster,
+            server,
+            machines,
+            backup: None,
+            trash: Vec::new(),
+            ledger: Ledger::default(),
+            day: 0,
+            random,
+        })
     }
 
     fn begin_day(&mut self, day: u64) {
@@ -137,12 +148,15 @@ impl World {
         }
         sleep(Duration::from_secs(if self.random.happens(200) { 100 } else { 2 })).await;
 
-        for note in self.server.notes().await? {
-            if note.is_trashed && note.touched_on + 2 * TRASH_DAYS < self.day {
-                netabase::testing::note(format_args!("day {}: the server removes {note:?}", self.day));
-                self.server.remove(note.id).await?;
-                self.ledger.on_emptied(&note);
-            }
+        Ok(self.look_into_trash().await?)
+    }
+
+    async fn look_into_trash(&mut self) -> Result<()> {
+        let earlier = std::mem::replace(&mut self.trash, self.server.trash().await?);
+        let notes = self.server.notes().await?;
+        for emptied in earlier.iter().filter(|old| self.trash.iter().chain(&notes).all(|it| it.id != old.id)) {
+            note(format_args!("day {}: the trash has dropped {emptied:?}", self.day));
+            self.ledger.on_emptied(emptied);
         }
         Ok(())
     }
@@ -151,9 +165,8 @@ impl World {
         let day = self.day;
         let machine = &mut self.machines[index];
         let app = machine.app.clone();
-        let retried = app.retry_refused_writes(day).await?;
-        let mut notes = app.notes().await?;
-        notes.retain(|note| !note.is_trashed || day <= note.touched_on + TRASH_DAYS);
+        let retried = app.retry_refused_writes().await?;
+        let notes = app.notes().await?;
         let action = self.random.below(20);
         note(format_args!("day {day}: device {index} has retried {retried} writes, and takes action {action}"));
 
@@ -167,13 +180,13 @@ impl World {
 
         let chosen = &notes[self.random.index(notes.len())];
         match action {
-            0 | 1 => {
-                if app.set_trashed(chosen.id, !chosen.is_trashed, day).await? {
-                    self.ledger.on_trashed(chosen.id, !chosen.is_trashed);
+            0 | 1 => match app.trash().await?.first() {
+                Some(removed) if self.random.happens(500) => app.restore(removed.id).await?,
+                _ => {
+                    self.ledger.on_removed(chosen);
+                    app.remove(chosen.id, self.random.happens(300)).await?;
                 }
-                // Of two clicks in one millisecond, neither is the last one.
-                sleep(Duration::from_millis(10)).await;
-            }
+            },
             2 => app.rename(chosen.id, &format!("day {day}"), sleep(Duration::from_secs(1))).await?,
             3 | 4 => self.restart_app(index, false).await?,
             _ => {
@@ -273,7 +286,7 @@ impl World {
             let notes = self.server.notes().await?;
             let mut differences = Vec::new();
             for (index, Machine { app, window, .. }) in self.machines.iter_mut().enumerate() {
-                let mut is_settled = app.retry_refused_writes(self.day).await? == 0 && app.is_synced().await?;
+                let mut is_settled = app.retry_refused_writes().await? == 0 && app.is_synced().await?;
                 if let Some(window) = window {
                     window.draw()?;
                     let stored = notes.iter().find(|note| note.id == window.id).map(|note| note.body.as_str());
