@@ -22,6 +22,7 @@ mod migration;
 mod people;
 #[path = "../../fixtures/bin/records.rs"]
 mod records;
+mod requests;
 #[path = "../../fixtures/bin/scoped.rs"]
 mod scoped;
 mod sealed;
@@ -55,6 +56,11 @@ use self::records::{Account, Bank, ONCE, REMOVED, REQUEST, Voucher, account, acc
 const FIRST_RELEASE: &str = "12c9215";
 const ANY_PORT: &str = "/ip4/127.0.0.1/tcp/0";
 
+tokio::task_local! {
+    /// Whether the fixture has the time of its request, whose result may be gone today. `requests` checks it at that time.
+    static HAS_AGED_REQUEST: bool;
+}
+
 fn fixtures() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures")
 }
@@ -75,6 +81,12 @@ fn releases() -> Vec<String> {
     names
 }
 
+/// Returns when the fixtures of a release were written, in seconds since 1970. `None` if they have no times of requests.
+fn written_at(release: &str) -> Option<i64> {
+    let text = fs::read_to_string(fixtures().join(release).join("written-at")).ok()?;
+    Some(text.trim().parse().expect("the file has a number"))
+}
+
 /// Unpacks a fixture into a temporary directory. Returns `None` if this release has no such fixture.
 fn unpack(release: &str, name: &str) -> Option<TempDir> {
     let archive = File::open(fixtures().join(release).join(format!("{name}.tar.gz"))).ok()?;
@@ -92,7 +104,8 @@ where
     let mut runs = 0;
     for release in releases() {
         let Some(directory) = unpack(&release, name) else { continue };
-        let result = tokio::time::timeout(4 * DEADLINE, tokio::spawn(test(directory.path().into()))).await;
+        let run = HAS_AGED_REQUEST.scope(written_at(&release).is_some(), test(directory.path().into()));
+        let result = tokio::time::timeout(4 * DEADLINE, tokio::spawn(run)).await;
         assert!(matches!(result, Ok(Ok(Ok(())))), "`{name}` of {release}: {result:?}");
         runs += 1;
     }
@@ -125,11 +138,17 @@ async fn write(db: &Netabase<Bank>, id: u64) -> Result<()> {
     // Each of these may meet the end of an epoch, and then has no effect.
     let twice = || db.insert_record(Account { id: 99, ..account(1) });
     wait_until(|| async { matches!(twice().await, Err(Error::UniqueViolation { .. })) }).await;
+    if HAS_AGED_REQUEST.try_with(|has_aged| *has_aged) != Ok(true) {
+        assert!(repeat_request(db).await.is_repetition(), "a request was executed twice");
+    }
+    Ok(())
+}
+
+async fn repeat_request(db: &Netabase<Bank>) -> Receipt {
     let again = || db.request_id(REQUEST).put_record(account(ONCE));
     let repeated = OnceLock::new();
     wait_until(|| async { again().await.is_ok_and(|receipt| repeated.set(receipt).is_ok()) }).await;
-    assert!(repeated.get().is_some_and(Receipt::is_repetition), "a request was executed twice");
-    Ok(())
+    repeated.into_inner().expect("the wait has ended")
 }
 
 /// Starts a cluster of one, compares its records and a part of their history, writes, and compares them again after a restart.

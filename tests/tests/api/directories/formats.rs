@@ -64,6 +64,7 @@ const OPENED: &[&str] = &[
     "tracker.tar.gz",
     "trial.tar.gz",
     "types.tar.gz",
+    "written-at",
 ];
 
 fn package() -> PathBuf {
