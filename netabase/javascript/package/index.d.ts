@@ -291,7 +291,7 @@ export interface RemovedRecord<N extends Name = Name> {
 export interface UndoStep extends Pick<Database, "put" | "create" | "update" | "saveChanges" | "move" | "remove" | "removeAll" | "restoreFromTrash"> {
     /**
      * Withdraws these writes, and keeps the changes of others, also those that arrive later. Returns whether that has changed a record.
-     * It returns `false` for a second call, and if another tab has taken over the database since the writes.
+     * It returns `false` for a second call, after 1,000 later steps of all tabs, and if another tab has taken over the database since the writes.
      */
     undo(): Promise<boolean>;
 }

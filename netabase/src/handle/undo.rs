@@ -155,7 +155,7 @@ pub(super) fn restore(
         match later_fields {
             Some(later) if has_copy => {
                 let copy = origin.exchanged("restore_record")?.records;
-                copy.write_with_later_fields(basis, write_of(value), later).await.map(Receipt::local)
+                copy.write_with_later_fields(origin.author(), basis, write_of(value), later).await.map(Receipt::local)
             }
             later => {
                 let plain = if has_merged_fields { merge::plain(&value) } else { None };

@@ -62,9 +62,9 @@ impl<S: Schema> UndoStep<S> {
     /// | set a plain field | brings the earlier value back | the field was set again, or this value has already replaced a concurrent one |
     /// | changed a `Counter`, `Set` or `Text` | takes that change back | someone else has removed the same text or element |
     /// | removed a record | brings it back | someone else has removed it, too |
-    /// | created, restored or moved a record | removes it, or moves it back | it was changed |
+    /// | created, restored or moved a record | removes it, or moves it back | it was changed, or someone else has created it, too |
     ///
-    /// Undo the last step first. Undos reach 32 writes back in one plain field or `Set`.
+    /// Undo the last step first. Undos reach 32 writes back in one plain field, 64 in a `Set`, and 256 in a record.
     ///
     /// # Cancel safety
     /// If you drop the future, the next call undoes the writes that are left.
@@ -118,7 +118,7 @@ impl<S: Schema> UndoStep<S> {
         self.write::<R, _>(|db| db.remove_record::<R>(key))
     }
 
-    /// See [`Netabase::remove_records`]. The step keeps each record without merged fields in memory.
+    /// See [`Netabase::remove_records`]. The step keeps each of them in memory.
     pub fn remove_records<R: RecordOf<S> + Eventual>(&self, query: Query<R>) -> Answer<u64> {
         self.write::<R, _>(|db| db.remove_records(query))
     }

@@ -22,7 +22,7 @@ impl Origin {
         if client.stores(record) { None } else { Some(client) }
     }
 
-    fn author(&self) -> Author {
+    pub(in crate::handle) fn author(&self) -> Author {
         Author { undo_log: self.undo_log.clone(), ..Author::default() }
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use netabase::http::Api;
 use netabase::testing::Cluster;
-use netabase::{ClientRules, Migrations, Record as _, Result, Tuning};
+use netabase::{AgreedRecords, ClientRules, Migrations, Record as _, Result, Tuning};
 use netabase_tests::boards::{self, Boards, Grant};
 use netabase_tests::test_in_simulation;
 use netabase_tests::tracker::{Issue, Project, User};
@@ -18,6 +18,7 @@ use super::{Note, Records, issue, new_issue};
 test_in_simulation!(
     a_user_reaches_only_own_scopes,
     a_user_lists_and_restores_only_own_trash,
+    the_trash_of_a_node_that_is_cut_off_serves_no_ended_login,
     a_user_waits_for_the_migration_steps_of_a_type,
     a_type_can_be_served_while_its_step_is_pending
 );
@@ -197,6 +198,22 @@ async fn a_user_lists_and_restores_only_own_trash() -> Result<()> {
     assert_eq!(admin.send("POST", &of_board("secret"), "").await.status, 204);
     assert!(db.query(boards::Card::all()).await? == ["secret", "team"].map(card));
     cluster.shutdown().await
+}
+
+async fn the_trash_of_a_node_that_is_cut_off_serves_no_ended_login() -> Result<()> {
+    let log_in = |user: &str, records: &AgreedRecords<Boards>| records.get_record::<Grant>((user, "team"));
+    let rules = ClientRules::new_with(log_in).allow_reads_by_key::<boards::Card>(|_, _| true);
+    let mut cluster = Cluster::<Boards>::start(3).client_rules(rules).await?;
+    cluster.node(0).put_record(Grant::of("ada", "team", false)).await?;
+    cluster.converged().await?;
+    let user = HttpUser::of_api(Api::new(cluster.node(2).json()?).with_client_rules()?)?.with_token("ada");
+    user.get("trash/card").await.ok();
+
+    cluster.partition([&[0, 1], &[2]]);
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    cluster.node(0).remove_record::<Grant>(("ada", "team")).await?;
+    assert_eq!(user.get("trash/card").await.status, 503);
+    Ok(())
 }
 
 #[test]

@@ -272,6 +272,30 @@ fn an_undone_insert_stays_if_someone_has_changed_it() {
 }
 
 #[test]
+fn an_undone_insert_leaves_a_concurrent_one() {
+    // With `true`, both have met before the undo.
+    for has_met in [false, true] {
+        on_each_pair(async |pair| {
+            pair.bob.insert_record(Task { team: 1, id: 2, ..Task::default() }).await?;
+            pair.bob.insert_record(pin(2, 5, 5)).await?;
+            sleep(Duration::from_secs(1)).await;
+            let step = pair.ada.undo_step();
+            step.insert_record(task(2, "Gift")).await?;
+            step.insert_record(pin(2, 9, 9)).await?;
+            if has_met {
+                Pair::sync_one(&pair.ada).await?;
+                Pair::sync_one(&pair.bob).await?;
+            }
+
+            step.undo().await?;
+            let (tasks, pins) = pair.sync().await?;
+            assert_eq!((tasks.len(), &pins[1..]), (2, &[if has_met { pin(2, 9, 9) } else { pin(2, 5, 5) }][..]));
+            Ok(())
+        });
+    }
+}
+
+#[test]
 fn a_removal_after_an_undo_ends_no_unseen_change() {
     on_each_pair(async |pair| {
         pair.bob.update_record::<Task>(KEY, |task| task.is_done = true).await?;
@@ -312,6 +336,16 @@ fn many_steps_lead_back_to_the_start() {
         next().await?.move_record::<Pin>(KEY, |pin| pin.id = 2).await?;
         next().await?.update_record::<Task>((1, 2), |task| task.is_done = true).await?;
         next().await?.remove_record::<Pin>((1, 2)).await?;
+        for _ in 0..2 {
+            next().await?.insert_record(pin(3, 7, 7)).await?;
+            next().await?.insert_record(task(3, "Like")).await?;
+            next().await?.remove_record::<Pin>((1, 3)).await?;
+            next().await?.remove_record::<Task>((1, 3)).await?;
+        }
+        next().await?.insert_record(task(4, "Draft")).await?;
+        for (from, to) in [(4, 5), (5, 4)] {
+            next().await?.move_record::<Task>((1, from), move |task| task.id = to).await?;
+        }
 
         while let Some((step, tasks, pins)) = steps.pop() {
             assert!(step.undo().await?, "step {}", steps.len());

@@ -200,7 +200,13 @@ impl EventualRecords {
     }
 
     /// Stores a removed record again. This program shows the value of the write, and other nodes get its `later` fields.
-    pub async fn write_with_later_fields(&self, basis: Basis, write: Write, later: Bytes) -> Result<Applied> {
+    pub async fn write_with_later_fields(
+        &self,
+        author: Author,
+        basis: Basis,
+        write: Write,
+        later: Bytes,
+    ) -> Result<Applied> {
         let _timer = self.writes.start();
         let make = move |batch: &mut Batch<'_>| {
             if let Some(error) = batch.scope_error(&basis, &write)? {
@@ -212,7 +218,9 @@ impl EventualRecords {
             }
             Ok(Ok(outcome))
         };
-        self.change(make).await??.map_err(|refusal| refusal.into_error(&self.catalog))
+        self.change(|batch| batch.with_author(author, make))
+            .await??
+            .map_err(|refusal| refusal.into_error(&self.catalog))
     }
 
     /// Makes a step of a removal by query: see `Batch::remove_selected`.

@@ -24,6 +24,8 @@ impl FieldId {
     const RETURN: FieldId = FieldId([0, 0, 0, 2]);
     /// Has the `rest` of the removed record under the same key.
     const REPLACED: FieldId = FieldId([0, 0, 0, 4]);
+    /// Has no time of its own, but the mark of an undoable insert.
+    const CREATION: FieldId = FieldId([0, 0, 0, 6]);
 
     pub(super) fn named(name: &str) -> Self {
         let [a, b, c, d, ..] = *blake3::hash(name.as_bytes()).as_bytes();
@@ -164,7 +166,8 @@ impl FieldTimes {
         let kept = names.iter().map(|name| FieldId::named(name)).chain([FieldId::RETURN, FieldId::REPLACED]);
         let changed: BTreeMap<_, _> = kept.filter_map(|field| Some((field, *self.changed.get(&field)?))).collect();
         let times = FieldTimes { rest: self.rest, changed: changed.clone(), undos: self.undos.clone() };
-        times.keeping_marks(|field| changed.contains_key(&field), last).with_ending(Ending::Final).until(last)
+        let is_kept = |field| field == FieldId::CREATION || changed.contains_key(&field);
+        times.keeping_marks(is_kept, last).with_ending(Ending::Final).until(last)
     }
 
     /// Returns the same times, but none that is later than `last`.

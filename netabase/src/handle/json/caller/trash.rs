@@ -8,9 +8,10 @@ use serde_json::Value;
 use super::Caller;
 use crate::command::Write;
 use crate::error::Result;
-use crate::eventual::{Basis, TrashedRecord};
-use crate::handle::json::{JsonQuery, invalid};
+use crate::eventual::{Basis, Rights, TrashedRecord};
+use crate::handle::json::{JsonQuery, RecordType, invalid};
 use crate::handle::save::Target as _;
+use crate::schema::Plan;
 
 #[derive(Serialize)]
 pub(crate) struct RemovedPage {
@@ -35,7 +36,7 @@ impl Caller {
         let after = after.map_err(|_| invalid("`page` must be the `next` of the page before".to_owned()))?;
 
         let trash = self.records.trash_of("trash", record_type)?;
-        let page = trash.page("trash", self.access.current()?.rights(), plan, after).await?;
+        let page = trash.page("trash", self.rights_for(&plan, record_type).await?, plan, after).await?;
         let removed = |TrashedRecord { key, value, removed_ms, .. }| {
             Ok(Removed {
                 key: record_type.key_to_json(&key)?,
@@ -56,10 +57,19 @@ impl Caller {
         let record_type = self.records.record_type(name)?;
         let trash = self.records.trash_of("restore_from_trash", record_type)?;
         let plan = trash.plan_of(record_type.key(key)?);
-        let mut page = trash.page("restore_from_trash", self.access.current()?.rights(), plan, None).await?;
+        let mut page = trash.page("restore_from_trash", self.rights_for(&plan, record_type).await?, plan, None).await?;
         let Some(TrashedRecord { value, facts, .. }) = page.records.pop() else { return Ok(false) };
         self.write_on(Basis::Restore(facts.identity), Write::Insert { record: record_type.id, value })
             .await
             .map(|_| true)
+    }
+
+    /// Makes the checks of a read first, since the login may have ended at the other nodes.
+    async fn rights_for(&self, plan: &Plan, record_type: RecordType<'_>) -> Result<Rights> {
+        if let Some(reader) = self.fresh_reader(record_type.vtable).await? {
+            let reader = reader.confirmed(record_type.vtable, self.confirm()).await?;
+            reader.versions().check_plan(plan, record_type.vtable)?;
+        }
+        Ok(self.access.current()?.rights())
     }
 }

@@ -62,3 +62,19 @@ fn a_deleted_line_returns_as_itself_after_each_redo() {
         Ok(())
     });
 }
+
+#[test]
+fn text_that_two_editors_of_one_copy_have_deleted_needs_both_undos() {
+    on_each_pair(async |pair| {
+        let mut editors = [open(&pair.ada).await?, open(&pair.ada).await?];
+        editors[0].remove(3..8)?;
+        editors[1].remove(0..8)?;
+        assert_eq!(shown(&mut editors[0]).await?, " today");
+
+        editors[1].undo()?;
+        assert_eq!(shown(&mut editors[1]).await?, "Buy today");
+        editors[0].undo()?;
+        assert_eq!(shown(&mut editors[0]).await?, "Buy milk today");
+        Ok(())
+    });
+}

@@ -17,8 +17,10 @@ use super::{FieldId, FieldTimes};
 use crate::entropy;
 use crate::eventual::row::HybridTime;
 
-/// The most marks of a field, and withdrawals of a record. Earlier ones are dropped.
+/// The most marks of a field, and removals behind a tombstone. Earlier marks are dropped.
 const ENTRIES_MAX: usize = 32;
+/// The most withdrawals of a record. The earliest ones are dropped.
+const WITHDRAWN_MAX: usize = 256;
 
 /// Names an undoable write to one record. Later writes have greater ids.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -55,11 +57,12 @@ pub(in crate::eventual) enum Ending {
 pub(super) struct Undos {
     /// The undoable writes that have led to the value of each field, oldest first.
     marks: BTreeMap<FieldId, Vec<Mark>>,
-    withdrawn: BTreeSet<UndoId>,
+    /// Each has a number, which is greater for a later undo.
+    withdrawn: BTreeMap<UndoId, u64>,
     ending: Ending,
 }
 
-static NO_UNDOS: Undos = Undos { marks: BTreeMap::new(), withdrawn: BTreeSet::new(), ending: Ending::Final };
+static NO_UNDOS: Undos = Undos { marks: BTreeMap::new(), withdrawn: BTreeMap::new(), ending: Ending::Final };
 
 impl Undos {
     pub(super) fn boxed(mut self) -> Option<Box<Undos>> {
@@ -67,13 +70,21 @@ impl Undos {
             marks.drain(..marks.len().saturating_sub(ENTRIES_MAX));
             !marks.is_empty()
         });
-        while self.withdrawn.len() > ENTRIES_MAX {
-            self.withdrawn.pop_first();
+        if self.withdrawn.len() > WITHDRAWN_MAX {
+            let by_number = BTreeSet::from_iter(self.withdrawn.iter().map(|(id, number)| (*number, *id)));
+            self.withdrawn = by_number.into_iter().rev().take(WITHDRAWN_MAX).map(|(number, id)| (id, number)).collect();
         }
         if matches!(&self.ending, Ending::Undoable(ids) if ids.len() > ENTRIES_MAX) {
             self.ending = Ending::Final;
         }
         (self != NO_UNDOS).then(|| Box::new(self))
+    }
+
+    fn add_withdrawals(&mut self, other: &Undos) {
+        for (id, number) in &other.withdrawn {
+            let known = self.withdrawn.entry(*id).or_default();
+            *known = (*known).max(*number);
+        }
     }
 
     /// The approximate size in a message.
@@ -124,7 +135,7 @@ impl FieldTimes {
     }
 
     fn candidate(&self, field: FieldId, other: &FieldTimes) -> Candidate<'_> {
-        let is_withdrawn = |id| self.undos().withdrawn.contains(id) || other.undos().withdrawn.contains(id);
+        let is_withdrawn = |id| self.undos().withdrawn.contains_key(id) || other.undos().withdrawn.contains_key(id);
         let mut candidate = Candidate { time: self.of(field), marks: self.marks(field), is_withdrawn: false };
         while let Some((last, marks)) = candidate.marks.split_last().filter(|(last, _)| is_withdrawn(&last.id)) {
             candidate = Candidate { time: last.previous, marks, is_withdrawn: true };
@@ -165,7 +176,9 @@ impl FieldTimes {
             (Ending::UndoneInsert, Ending::UndoneInsert) => Ending::UndoneInsert,
             _ => Ending::Final,
         };
-        Undos { marks, withdrawn: &ours.withdrawn | &theirs.withdrawn, ending }.boxed()
+        let mut joined = Undos { marks, withdrawn: ours.withdrawn.clone(), ending };
+        joined.add_withdrawals(theirs);
+        joined.boxed()
     }
 
     /// Returns the same times with the withdrawals alone, and with the marks of these fields. None of those is later than `last`.
@@ -200,6 +213,18 @@ impl FieldTimes {
         self.change_undos(|undos| undos.marks.entry(field).or_default().push(mark));
     }
 
+    /// Marks a new record. A concurrent creation drops that mark, like any change that loses.
+    pub(in crate::eventual) fn with_creation(mut self, id: Option<UndoId>) -> Self {
+        let mark = id.map(|id| Mark { id, previous: HybridTime::default() });
+        self.change_undos(|undos| _ = undos.marks.insert(FieldId::CREATION, Vec::from_iter(mark)));
+        self
+    }
+
+    /// Returns the undoable write that has created this record, if no other one has.
+    pub(in crate::eventual) fn creation(&self) -> Option<UndoId> {
+        self.marks(FieldId::CREATION).last().map(|mark| mark.id)
+    }
+
     /// Returns whether a field has the value of this write, and can return to the one before.
     pub(in crate::eventual) fn is_undoable(&self, field: FieldId, id: UndoId) -> bool {
         self.marks(field).last().is_some_and(|mark| mark.id == id)
@@ -209,7 +234,8 @@ impl FieldTimes {
     pub(in crate::eventual) fn withdrawing(mut self, id: UndoId) -> Self {
         let mut earlier = Vec::new();
         self.change_undos(|undos| {
-            undos.withdrawn.insert(id);
+            let next = undos.withdrawn.values().max().map_or(0, |last| last.saturating_add(1));
+            undos.withdrawn.insert(id, next);
             for (field, marks) in &mut undos.marks {
                 earlier.extend(marks.pop_if(|mark| mark.id == id).map(|mark| (*field, mark.previous)));
             }
@@ -220,7 +246,7 @@ impl FieldTimes {
 
     pub(in crate::eventual) fn with_withdrawals_of(mut self, other: &FieldTimes) -> Self {
         if other.undos.is_some() {
-            self.change_undos(|undos| undos.withdrawn.extend(&other.undos().withdrawn));
+            self.change_undos(|undos| undos.add_withdrawals(other.undos()));
         }
         self
     }
@@ -239,7 +265,8 @@ impl FieldTimes {
     /// Returns the removals behind this tombstone that can still be undone. `None` if one of them never can.
     pub(in crate::eventual) fn open_removals(&self, other: &FieldTimes) -> Option<Vec<UndoId>> {
         let Ending::Undoable(ids) = self.ending() else { return None };
-        let is_open = |id: &UndoId| !self.undos().withdrawn.contains(id) && !other.undos().withdrawn.contains(id);
+        let is_open =
+            |id: &UndoId| !self.undos().withdrawn.contains_key(id) && !other.undos().withdrawn.contains_key(id);
         Some(ids.iter().copied().filter(is_open).collect())
     }
 
@@ -298,11 +325,19 @@ mod tests {
         assert_eq!([&ada, &bob].map(|times| removal.has_missed(times)), [false, true]);
     }
 
+    #[test]
+    fn the_withdrawal_of_an_old_write_outlasts_earlier_withdrawals() {
+        let ada = ticked(created(), 5);
+        let busy = (10..400).fold(ada.clone(), |times, time| times.withdrawing(id(time)));
+        assert!(busy.withdrawing(id(5)).wins(DONE, &ada));
+    }
+
     /// The fixture of this format.
     #[test]
     fn stored_undos_stay_valid() {
         let times = ticked(created(), 5).withdrawing(id(7)).with_ending(Ending::Undoable([id(8)].into()));
-        let stored = [&[253][..], &[255; 8], &[2, 1, 9, 9, 9, 9, 5], &[1, 9, 9, 9, 9, 1, 5, 1, 2, 1, 7, 1, 1, 1, 8, 1]];
+        let stored =
+            [&[253][..], &[255; 8], &[2, 1, 9, 9, 9, 9, 5], &[1, 9, 9, 9, 9, 1, 5, 1, 2, 1, 7, 1, 0, 1, 1, 8, 1]];
         assert_eq!(codec::encode(&times).ok(), Some(stored.concat()));
         assert_eq!(codec::decode(&stored.concat()).ok(), Some(times));
     }

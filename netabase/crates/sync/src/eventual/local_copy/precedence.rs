@@ -16,7 +16,7 @@ use super::scopes::CopyRole;
 use super::stored::{damaged, stored_times};
 use super::writes::Writes;
 use crate::error::Result;
-use crate::eventual::field_times::FieldTimes;
+use crate::eventual::field_times::{Ending, FieldTimes};
 use crate::eventual::row::{Content, CurrentWrite, Generation, HybridTime, Row, Timestamp};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -186,7 +186,10 @@ fn without_merged_fields(draft: &CopyDraft<'_>, row: &Row, stored: &CurrentWrite
 }
 
 fn against_tombstone(record: &FieldTimes, tombstone: &FieldTimes, is_record_received: bool) -> Precedence {
-    if !tombstone.has_replaced(record) && (tombstone.has_missed(record) || tombstone.is_undone_by(record)) {
+    let has_other_creator = *tombstone.ending() == Ending::UndoneInsert
+        && (record.rest() != tombstone.rest() || record.creation().is_none());
+    let stays = tombstone.has_missed(record) || tombstone.is_undone_by(record) || has_other_creator;
+    if stays && !tombstone.has_replaced(record) {
         Precedence::of_winner(is_record_received)
     } else if tombstone.open_removals(record) != tombstone.open_removals(tombstone) {
         // The record returns if the other removers undo theirs, too.

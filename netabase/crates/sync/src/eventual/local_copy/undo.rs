@@ -16,7 +16,6 @@ use bytes::Bytes;
 
 pub(super) use self::record::{Recorder, recording};
 pub(super) use self::withdraw::undo;
-use super::merged::Cause;
 use crate::command::Write;
 use crate::eventual::RecordFacts;
 use crate::eventual::field_times::{FieldTimes, UndoId};
@@ -35,19 +34,21 @@ pub(in crate::eventual) struct Undoable {
 enum Kind {
     Creation(Creation),
     Edit(Edit),
-    /// The trash has the record.
-    Trashing,
     Removal(Removed),
 }
 
 struct Creation {
     value: Bytes,
-    generation: Option<Generation>,
-    /// These belong to the removal that undoes it. After a restore, that takes the place of the earlier removal, and has its id.
-    cause: Cause,
-    removal_id: UndoId,
+    /// `None` for an insert.
+    restored: Option<Restored>,
     /// The removal under the old key, which is only undone together with this.
     moved_from: Option<Box<Undoable>>,
+}
+
+struct Restored {
+    generation: Option<Generation>,
+    /// The removal that undoes a restore takes the place of the earlier one, and has its id.
+    removal_id: UndoId,
 }
 
 struct Edit {
@@ -61,7 +62,7 @@ struct Contributed {
     inverse: Inverse,
 }
 
-/// A record without merged fields, as it was before its removal.
+/// A record as it was before its removal.
 struct Removed {
     value: Bytes,
     times: FieldTimes,

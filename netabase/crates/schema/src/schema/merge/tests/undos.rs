@@ -171,7 +171,7 @@ fn undone_by_another_writer<F: Merge>(first: &F, change: impl Fn(&mut F)) -> [By
 #[test]
 fn stored_undos_stay_valid() {
     let [_, text] = undone_by_another_writer(&Text::from("ab"), |text| text.remove(1..2));
-    assert_eq!(text[..], [3, 0, 0, 0, 0, 0, 1, 1, 2, 0, 1, 1, 1, 1, 1, 0, 1, 1, 1, b'b']);
+    assert_eq!(text[..], [3, 0, 0, 0, 0, 0, 1, 1, 2, 0, 1, 1, 1, 1, 1, 0, 1, 1, 1, b'b', 0]);
 
     let set = undone_by_another_writer(&Set::from_iter([7_u8]), |set| _ = set.remove(&7));
     assert_eq!(set, [&[0, 0, 1, 2, 0, 1, 0, 1, 7, 1, 0][..], &[0, 0, 0, 1, 1, 2]]);

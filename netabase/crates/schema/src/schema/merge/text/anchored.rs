@@ -94,7 +94,7 @@ impl AnchoredEdits {
         contribution.remove_all(write.writer, self.removals.iter().filter(|(_, numbers)| !numbers.is_empty()).cloned());
         // If a member has refused the removal, its characters are back already, and there is nothing to withdraw.
         let is_hidden = |it: &&Return| it.last().and_then(bytes_of).is_some_and(|bytes| bytes.is_empty());
-        self.returns.iter().filter(is_hidden).for_each(|returned| contribution.returns.add(returned));
+        self.returns.iter().filter(is_hidden).for_each(|returned| contribution.returns.add(first.author, returned));
         Some(first)
     }
 

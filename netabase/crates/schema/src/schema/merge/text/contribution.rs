@@ -185,10 +185,12 @@ impl TextContribution {
             removed.entry(author).or_default().push(numbers);
         }
         let owner = self.author(writer);
-        if !self.returns.is_empty() {
-            for (author, numbers) in &removed {
-                self.returns.on_removal(owner, *author, &numbers.iter().cloned().collect());
-            }
+        for (author, numbers) in &removed {
+            let of_other = self.others.iter().find(|(other, _)| other == author).map(|(_, removed)| removed);
+            let listed = if *author == owner { Some(&self.removed) } else { of_other };
+            let known =
+                numbers.iter().flat_map(|numbers| listed.into_iter().flat_map(|it| it.within(numbers))).collect();
+            self.returns.on_removal(owner, *author, &numbers.iter().cloned().collect(), known);
         }
 
         self.drop_characters(removed.remove(&owner).unwrap_or_default());

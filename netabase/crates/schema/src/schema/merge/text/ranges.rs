@@ -27,6 +27,13 @@ impl Ranges {
         after.checked_sub(1).is_some_and(|index| numbers.end <= self.0[index].end)
     }
 
+    /// Returns the parts of these numbers that the set has.
+    pub(super) fn within(&self, numbers: &Range<u64>) -> impl Iterator<Item = Range<u64>> {
+        let first = self.0.partition_point(|range| range.end <= numbers.start);
+        let overlapping = self.0[first..].iter().take_while(|range| range.start < numbers.end);
+        overlapping.map(|range| range.start.max(numbers.start)..range.end.min(numbers.end))
+    }
+
     pub(super) fn extend(&mut self, ranges: impl IntoIterator<Item = Range<u64>>) {
         *self = std::mem::take(&mut self.0).into_iter().chain(ranges).collect();
     }

@@ -35,6 +35,8 @@ pub(super) struct Returns {
     /// By their remover and their author.
     pub(super) withdrawn: BTreeMap<(Author, Author), Ranges>,
     pub(super) letters: BTreeMap<Character, String>,
+    /// By their author, the characters that two editors of this copy have deleted. It takes both undos to withdraw that.
+    deleted_twice: BTreeMap<Author, Ranges>,
 }
 
 pub(super) fn numbers_of(first: Character, text: &str) -> Range<u64> {
@@ -49,24 +51,37 @@ impl Return {
 
 impl Returns {
     pub(super) fn is_empty(&self) -> bool {
-        self.dropped.is_empty() && self.withdrawn.is_empty() && self.letters.is_empty()
+        self.dropped.is_empty() && self.withdrawn.is_empty() && self.letters.is_empty() && self.deleted_twice.is_empty()
     }
 
-    pub(super) fn add(&mut self, Return { remover, first, text }: &Return) {
-        let numbers = Ranges::from_iter([numbers_of(*first, text)]);
-        self.withdrawn.entry((*remover, first.author)).or_default().extend(numbers.iter().cloned());
-        self.drop_letters(first.author, &numbers);
+    /// `owner` is the author of this contribution.
+    pub(super) fn add(&mut self, owner: Author, Return { remover, first, text }: &Return) {
+        let all = numbers_of(*first, text);
+        let mut staying = Ranges::default();
+        if let Some(twice) = self.deleted_twice.get(&first.author).filter(|_| *remover == owner) {
+            staying = twice.within(&all).collect();
+            subtract(&mut self.deleted_twice, first.author, &staying);
+        }
+
+        let all = Ranges::from_iter([all]);
+        self.withdrawn.entry((*remover, first.author)).or_default().extend(all.without(&staying).iter().cloned());
+        self.drop_letters(first.author, &all);
         self.letters.insert(*first, text.clone());
+        self.drop_letters(first.author, &staying);
     }
 
-    /// Lets a removal by the `owner` of this contribution count, also if it has withdrawn an earlier one.
-    pub(super) fn on_removal(&mut self, owner: Author, author: Author, numbers: &Ranges) {
+    /// Lets a removal by the `owner` count, also if it has withdrawn an earlier one. Its contribution has listed the `known` ones before.
+    pub(super) fn on_removal(&mut self, owner: Author, author: Author, numbers: &Ranges, mut known: Ranges) {
         if author == owner {
+            known = known.without(&self.dropped);
             self.dropped = self.dropped.without(numbers);
         }
-        if let Some(withdrawn) = self.withdrawn.remove(&(owner, author)) {
-            let rest = withdrawn.without(numbers);
-            self.withdrawn.extend((!rest.is_empty()).then_some(((owner, author), rest)));
+        if let Some(withdrawn) = self.withdrawn.get(&(owner, author)) {
+            known = known.without(withdrawn);
+            subtract(&mut self.withdrawn, (owner, author), numbers);
+        }
+        if !known.is_empty() {
+            self.deleted_twice.entry(author).or_default().extend(known.iter().cloned());
         }
         self.drop_letters(author, numbers);
     }
@@ -85,6 +100,11 @@ impl Returns {
             }
         }
     }
+}
+
+fn subtract<K: Ord>(sets: &mut BTreeMap<K, Ranges>, key: K, numbers: &Ranges) {
+    let rest = sets.remove(&key).unwrap_or_default().without(numbers);
+    sets.extend((!rest.is_empty()).then_some((key, rest)));
 }
 
 /// The removals of all contributions to a text.

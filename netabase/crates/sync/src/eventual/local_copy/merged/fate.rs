@@ -83,7 +83,10 @@ impl Removal {
     /// Returns whether this removal has ended a record with these plain fields, and has seen all their changes.
     pub(crate) fn has_seen(&self, plain: &PlainWrite) -> bool {
         let is_same_write = plain.carried_times.is_none() && plain.time == self.written_at;
-        self.generations.contains(&plain.generation) && (is_same_write || self.field_times.covers(&plain.times()))
+        let times = plain.times();
+        let has_other_creator = self.cause == Cause::UndoneInsert && times.creation().is_none();
+        let has_seen_times = self.field_times.covers(&times) && !has_other_creator;
+        self.generations.contains(&plain.generation) && (is_same_write || has_seen_times)
     }
 
     pub(crate) fn has_seen_contribution(&self, author: WriterId, sequence: u64, generation: Generation) -> bool {

@@ -216,7 +216,8 @@ impl Judged<'_, '_> {
     /// Returns the sent plain fields with the times that the member has for them, and with their restore.
     fn without_edits(&self, sent: &PlainWrite) -> PlainWrite {
         let stored = self.stored_plain.as_ref().filter(|stored| stored.generation == sent.generation);
-        let none = PlainWrite { time: HybridTime::default(), carried_times: None, ..sent.clone() };
+        let no_times = FieldTimes::default().with_creation(sent.times().creation());
+        let none = PlainWrite { time: HybridTime::default(), carried_times: Some(no_times), ..sent.clone() };
         stored.unwrap_or(&none).restored_at(sent.times().returned_at())
     }
 

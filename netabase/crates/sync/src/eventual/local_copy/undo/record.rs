@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 
-use super::{Contributed, Creation, Edit, Kind, Removed, Undoable};
+use super::{Contributed, Creation, Edit, Kind, Removed, Restored, Undoable};
 use crate::command::{Outcome, Write};
 use crate::error::Result;
 use crate::eventual::field_times::{Ending, FieldId, FieldTimes, UndoId};
 use crate::eventual::local_copy::draft::CopyDraft;
-use crate::eventual::local_copy::merged::{Cause, Contributions, known_times};
+use crate::eventual::local_copy::merged::{Contributions, known_times};
 use crate::eventual::local_copy::own_writers::next_time;
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::stored::{damaged, stored_times, stored_value};
@@ -95,19 +95,23 @@ pub(in crate::eventual::local_copy) fn recording(
     let id = UndoId::new(next_time(&parts.draft, parts.writes, record, parts.draft.current(record, &key)?.as_ref()));
     parts.recorder.iter_mut().for_each(|recorder| recorder.id = id);
 
-    let (cause, removal_id) = match basis {
+    let removal_id = match basis {
         Basis::Restore(_) => {
-            (Cause::Removal, Contributions::load(parts.draft.rows(), record, &key)?.sole_removal_id().unwrap_or(id))
+            Some(Contributions::load(parts.draft.rows(), record, &key)?.sole_removal_id().unwrap_or(id))
         }
-        _ => (Cause::UndoneInsert, id),
+        _ => None,
     };
 
     let outcome = store(parts)?;
     let contribution = parts.recorder.as_mut().and_then(|recorder| recorder.contribution.take());
     let kind = match (before.zip(facts.transpose()?), Shown::load(&parts.draft, record, &key)?) {
         (None, None) => return Ok(outcome),
-        (None, Some(Shown { value, write, .. })) => {
-            Kind::Creation(Creation { value, generation: write.generation, cause, removal_id, moved_from: None })
+        (None, Some(Shown { value, write, times })) => {
+            let restored = removal_id.map(|removal_id| Restored { generation: write.generation, removal_id });
+            if restored.is_none() {
+                replace_last_times(parts, times.with_creation(Some(id)));
+            }
+            Kind::Creation(Creation { value, restored, moved_from: None })
         }
         (Some((before, _)), Some(after)) => {
             let has_marks = mark_fields(parts, vtable, id, &before, &after);
@@ -116,9 +120,10 @@ pub(in crate::eventual::local_copy) fn recording(
             }
             Kind::Edit(Edit { plain: Bytes::copy_from_slice(vtable.plain(&before.value)), contribution })
         }
-        (Some(_), None) if vtable.merged.is_some() => Kind::Trashing,
         (Some((before, facts)), None) => {
-            set_ending(parts, record, &key, Ending::Undoable([id].into()))?;
+            if vtable.merged.is_none() {
+                set_ending(parts, record, &key, Ending::Undoable([id].into()))?;
+            }
             let value = before.in_written_version(vtable, before.value.clone());
             Kind::Removal(Removed { value, times: before.times, facts })
         }

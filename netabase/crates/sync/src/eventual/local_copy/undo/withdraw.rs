@@ -3,14 +3,14 @@
 use bytes::Bytes;
 
 use super::record::{Shown, replace_last_times, set_ending};
-use super::{Contributed, Creation, Edit, Kind, Removed, Undoable};
+use super::{Contributed, Creation, Edit, Kind, Removed, Restored, Undoable};
 use crate::command::{Outcome, Refusal, Write};
 use crate::error::Result;
 use crate::eventual::Basis;
-use crate::eventual::field_times::{Ending, FieldId};
+use crate::eventual::field_times::{Ending, FieldId, FieldTimes};
 use crate::eventual::local_copy::device::later_writes::add_later_fields;
 use crate::eventual::local_copy::merged::{
-    Contributions, PlainWrite, has_later_values, move_to_trash, withdraw_changes, withdraw_removal,
+    Cause, Contributions, Life, PlainWrite, has_later_values, move_to_trash, withdraw_changes, withdraw_removal,
 };
 use crate::eventual::local_copy::own_writers::next_time;
 use crate::eventual::local_copy::own_writes::{write, write_in_part};
@@ -36,7 +36,6 @@ pub(in crate::eventual::local_copy) fn undo(
     match &undoable.kind {
         Kind::Creation(creation) => withdrawal.of_creation(creation),
         Kind::Edit(edit) => withdrawal.of_edit(edit),
-        Kind::Trashing => withdrawal.of_trashing().map(Ok),
         Kind::Removal(removed) => withdrawal.of_removal(removed),
     }
 }
@@ -66,12 +65,18 @@ impl Withdrawal<'_, '_> {
     }
 
     fn of_creation(&mut self, creation: &Creation) -> Result<Undone> {
-        let Undoable { record, ref key, .. } = *self.undoable;
+        let Undoable { record, ref key, id, .. } = *self.undoable;
         let Some(shown) = self.shown()? else { return Ok(Ok(false)) };
-        let is_same = shown.write.generation == creation.generation
-            && self.vtable.is_same_record(&shown.value, &creation.value)
-            && !has_later_values(&self.parts.draft, record, key, None)?;
-        if !is_same {
+        let (is_same_record, cause, removal_id) = match creation.restored {
+            Some(Restored { generation, removal_id }) => {
+                (shown.write.generation == generation, Cause::Removal, removal_id)
+            }
+            None => {
+                let is_whole = !has_later_values(&self.parts.draft, record, key, None)?;
+                (is_whole && shown.times.creation() == Some(id), Cause::UndoneInsert, id)
+            }
+        };
+        if !is_same_record || !self.vtable.is_same_record(&shown.value, &creation.value) {
             return Ok(Ok(false));
         }
 
@@ -84,7 +89,7 @@ impl Withdrawal<'_, '_> {
         }
 
         if let Some(plain) = PlainWrite::of_stored(self.parts.draft.rows(), &shown.write) {
-            move_to_trash(self.parts, (record, key), &plain, creation.cause, Some(creation.removal_id))?;
+            move_to_trash(self.parts, (record, key), &plain, cause, Some(removal_id))?;
         } else if let Err(refusal) = self.store(&Basis::Nothing, Write::Remove { record, key: key.clone() })? {
             return Ok(Err(refusal));
         } else {
@@ -140,32 +145,44 @@ impl Withdrawal<'_, '_> {
         Ok(outcome.map(|_| is_written))
     }
 
-    fn of_trashing(&mut self) -> Result<bool> {
-        let was_removed = self.stored_value()?.is_none();
-        withdraw_removal(self.parts, self.undoable.record, &self.undoable.key, self.undoable.id)?;
-        Ok(was_removed && self.stored_value()?.is_some())
-    }
-
     fn of_removal(&mut self, removed: &Removed) -> Result<Undone> {
         let Undoable { record, ref key, id, .. } = *self.undoable;
-        let Some(tombstone) = self.parts.draft.current(record, key)? else { return Ok(Ok(false)) };
-        let times = tombstone.times(stored_times(self.parts.draft.rows(), tombstone.position())?);
+        let Some(write) = self.parts.draft.current(record, key)? else { return Ok(Ok(false)) };
+        if self.stored_value()?.is_some() {
+            return Ok(Ok(false));
+        }
+
+        let times = write.times(stored_times(self.parts.draft.rows(), write.position())?);
+        let life = Contributions::load(self.parts.draft.rows(), record, key)?.verdict().life;
+        if *times.ending() == Ending::UndoneInsert || matches!(life, Life::Removed { cause: Cause::UndoneInsert, .. }) {
+            // The undone insert has ended the removed record for good. So its values begin another one.
+            return self.insert(removed, |written| written.with_creation(removed.times.creation()));
+        }
+        if self.vtable.merged.is_some() {
+            withdraw_removal(self.parts, record, key, id)?;
+            return Ok(Ok(self.stored_value()?.is_some()));
+        }
         if !times.open_removals(&times).is_some_and(|open| open.contains(&id)) {
             return Ok(Ok(false));
         }
 
         let times = times.withdrawing(id);
-        if !times.is_undone_by(&times) {
-            let time = next_time(&self.parts.draft, self.parts.writes, record, Some(&tombstone));
-            let row = Row::new(record, key.clone(), Timestamp { time, ..tombstone.timestamp }, 0, Content::Removal);
-            store_as_own(self.parts, Row { field_times: Some(times), ..row }, Some(&tombstone))?;
-            return Ok(Ok(false));
+        if times.is_undone_by(&times) {
+            return self.insert(removed, |_| removed.times.clone().with_withdrawals_of(&times));
         }
 
-        let insert = Write::Insert { record, value: removed.value.clone() };
+        let time = next_time(&self.parts.draft, self.parts.writes, record, Some(&write));
+        let row = Row::new(record, key.clone(), Timestamp { time, ..write.timestamp }, 0, Content::Removal);
+        store_as_own(self.parts, Row { field_times: Some(times), ..row }, Some(&write))?;
+        Ok(Ok(false))
+    }
+
+    /// `times` gets those of an ordinary restore.
+    fn insert(&mut self, removed: &Removed, times: impl FnOnce(FieldTimes) -> FieldTimes) -> Result<Undone> {
+        let insert = Write::Insert { record: self.undoable.record, value: removed.value.clone() };
         let outcome = self.store(&Basis::Restore(removed.facts.identity), insert.clone())?;
-        if outcome.is_ok() {
-            replace_last_times(self.parts, removed.times.clone().with_withdrawals_of(&times));
+        if let Some(shown) = self.shown()? {
+            replace_last_times(self.parts, times(shown.times));
             if let Some(later) = &removed.facts.later_fields {
                 add_later_fields(self.parts, &insert, later.clone())?;
             }
