@@ -315,7 +315,7 @@ mod tests {
         let both = second.join(&bob);
         let undone = second.withdrawing(id(12));
         assert!(both.is_undoable(DONE, id(12)) && !both.join(&undone).is_undoable(DONE, id(9)));
-        assert_eq!(both.join(&undone.withdrawing(id(9))).of(DONE), HybridTime(9));
+        assert_eq!(both.join(&undone).of(DONE), HybridTime(9));
     }
 
     #[test]
