@@ -130,7 +130,7 @@ export async function anUndoTakesBackOnlyItsStep(db, { offline }) {
     const first = post(74, { body: "tea" });
     await db.putAll("post", [first, post(75)]);
     const step = db.undoStep();
-    await fails(() => step.put("task", task(74)), /^InvalidCall.*without a step/);
+    await fails(() => step.remove("account", 74), /^InvalidCall.*without a step/);
 
     if (offline) {
         await step.update("post", 74, { title: "new", likes: { add: 1 }, body: { replace: "tea", with: "rum" } });
