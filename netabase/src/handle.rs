@@ -115,6 +115,8 @@ pub use self::events::Events;
 pub use self::json::CheckedRecord;
 #[cfg(all(feature = "json", target_family = "wasm"))]
 pub use self::json::JsonLiveEdits;
+#[cfg(all(feature = "json", any(target_family = "wasm", feature = "testing")))]
+pub use self::json::PageSave;
 #[cfg(feature = "http")]
 pub(crate) use self::json::{Caller, CallerChanges, Condition, Operation, OperationKind, Rejection, Written};
 #[cfg(feature = "json")]

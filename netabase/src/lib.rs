@@ -279,6 +279,9 @@ pub use crate::{
 #[cfg(all(feature = "handle", feature = "json", target_family = "wasm"))]
 #[doc(hidden)]
 pub use crate::handle::JsonLiveEdits;
+#[cfg(all(feature = "handle", feature = "json", any(target_family = "wasm", feature = "testing")))]
+#[doc(hidden)]
+pub use crate::handle::PageSave;
 #[cfg(all(feature = "handle", feature = "json"))]
 pub use crate::handle::{
     JsonChange, JsonChanges, JsonEntry, JsonIndex, JsonLive, JsonQuery, JsonRecords, JsonTotals, JsonType, JsonWrite,

@@ -1,6 +1,6 @@
 //! The read and the write of `openText`.
 
-use netabase::TextEdit;
+use netabase::{PageSave, TextEdit};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use wasm_bindgen::prelude::*;
@@ -52,11 +52,10 @@ impl Connection {
         let records = self.once(&operation, &record_type)?;
         let key = json(&key)?;
         let [before, after] = from_js::<[String; 2]>(&texts)?;
-        let Save { edits, returning, characters, is_retry } = from_js(&save)?;
+        let Save { edits, returning, characters, doubts } = from_js(&save)?;
         if let Some(characters) = characters {
-            let edits = in_bytes(&before, edits);
-            let saved =
-                records.save_open_text(&record_type, &key, &field, &characters, (edits, returning), is_retry).await;
+            let save = PageSave { edits: in_bytes(&before, edits), returning, doubts };
+            let saved = records.save_open_text(&record_type, &key, &field, &characters, save).await;
             return to_js(&saved.map_err(coded)?);
         }
 
@@ -75,13 +74,12 @@ struct Read {
 }
 
 #[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
 struct Save {
     edits: Vec<Edit>,
     returning: Vec<Value>,
     /// `None` for a `String`.
     characters: Option<String>,
-    is_retry: bool,
+    doubts: u8,
 }
 
 /// Replaces a part of a text. The positions count UTF-16 units.

@@ -30,6 +30,8 @@ pub use self::query::JsonQuery;
 pub use self::totals::JsonTotals;
 #[cfg(feature = "tools")]
 pub use self::write::CheckedRecord;
+#[cfg(any(target_family = "wasm", feature = "testing"))]
+pub use self::write::PageSave;
 use super::Netabase;
 use super::backend::{Backend, RecordSource};
 use super::origin::Origin;

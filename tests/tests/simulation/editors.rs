@@ -2,6 +2,7 @@
 
 mod calls;
 mod deleted_text;
+mod failovers;
 mod removals;
 mod retries;
 

@@ -29,7 +29,7 @@ import { applyEdits, editsOfShown, editsOfStored, withLineBreaks } from "./text_
  * @property {import("./text_edits.js").Edit[]} edits
  * @property {import("./text_draft.js").DeletedText[]} returning The texts of the edits, if an undo brings them back.
  * @property {string | null} characters Those of `before`.
- * @property {boolean} isRetry Whether the same write has had an unknown outcome. The worker then looks for its text first.
+ * @property {number} doubts How often the same write has had an unknown outcome.
  */
 
 /**
@@ -37,7 +37,7 @@ import { applyEdits, editsOfShown, editsOfStored, withLineBreaks } from "./text_
  * @property {TextDraft} draft
  * @property {string} stored The text without the unsent edits.
  * @property {string | null} characters Those of `stored`.
- * @property {boolean} hasFailed Whether the last write has failed, and no read has followed.
+ * @property {boolean} mustRead Whether the last write has failed or has changed several places, and no read has followed.
  * @property {TextWrite} [inDoubt] The last write, if it must be retried.
  */
 
@@ -63,6 +63,8 @@ import { applyEdits, editsOfShown, editsOfStored, withLineBreaks } from "./text_
  * @property {(error: unknown) => void} onError
  * @property {boolean} singleLine
  */
+
+const DOUBTS_MAX = 255;
 
 export class TextBinding {
     #field;
@@ -161,7 +163,8 @@ export class TextBinding {
         try {
             await this.#write().finally(() => this.#guardUnsentEdits());
             const since = this.#editing?.characters ?? null;
-            if (!this.#isClosed || this.#isExchangeQueued) this.#receive(await this.#field.read(since), since);
+            const isNeeded = !this.#isClosed || this.#isExchangeQueued || this.#editing?.draft.hasUnsentEdits;
+            if (isNeeded) this.#receive(await this.#field.read(since), since);
         } catch (error) {
             if (isPassing(error)) this.#retry = setTimeout(() => this.#queueExchange(), RETRY_MS);
             this.#onError(error);
@@ -171,8 +174,8 @@ export class TextBinding {
     /** @returns {Promise<void>} */
     async #write() {
         const editing = this.#editing;
-        // After a failed save, only a read shows where the next keys belong.
-        if (!editing || this.#deferred !== undefined || editing.hasFailed) return;
+        // Only a read shows where the next keys belong.
+        if (!editing || this.#deferred !== undefined || editing.mustRead) return;
 
         if (editing.inDoubt) {
             await this.#send(editing, editing.inDoubt);
@@ -185,7 +188,7 @@ export class TextBinding {
 
         const edits = editsOfStored(stored, this.#lineBreak, unsent);
         const after = applyEdits(stored, edits);
-        await this.#send(editing, { before: stored, after, edits, returning, characters, isRetry: false });
+        await this.#send(editing, { before: stored, after, edits, returning, characters, doubts: 0 });
         // New text may have waited for this write.
         if (returning.length > 0) await this.#write();
     }
@@ -201,14 +204,16 @@ export class TextBinding {
         this.#isWriting = true;
         try {
             written = await this.#field.write(write);
+            editing.mustRead = write.edits.length > 1;
         } catch (/** @type {any} */ error) {
-            if (error.code === "OutcomeUnknown" && write.characters !== null) editing.inDoubt = { ...write, isRetry: true };
+            const doubts = Math.min(write.doubts + 1, DOUBTS_MAX);
+            if (error.code === "OutcomeUnknown" && write.characters !== null) editing.inDoubt = { ...write, doubts };
             if (isPassing(error) && (error.code !== "OutcomeUnknown" || editing.inDoubt)) throw error;
             // A second write would fail again, or might count twice. If the field lacks the edits, the next read reverts them.
             this.#onError(Object.assign(error, { text: draft.shown }));
             // The key may have another record, which must get neither the later keys nor an undo.
             if (error.code === "InvalidCall") return this.#dropDraft();
-            editing.hasFailed = true;
+            editing.mustRead = true;
         } finally {
             this.#isWriting = false;
         }
@@ -232,18 +237,18 @@ export class TextBinding {
         if (stored === null || hasOtherRecord) this.#loseRecord();
         if (stored === null) return;
         if (this.#isPaused) {
-            const isOutdated = stored !== this.#editing?.stored || this.#editing.hasFailed;
+            const isOutdated = stored !== this.#editing?.stored || this.#editing.mustRead;
             if (isOutdated) this.#deferred = { read, since: this.#editing?.characters ?? null };
             return;
         }
 
         const isNew = !this.#editing;
-        const editing = (this.#editing ??= { draft: new TextDraft(), stored: "", characters, hasFailed: false });
-        const { hasFailed } = editing;
+        const editing = (this.#editing ??= { draft: new TextDraft(), stored: "", characters, mustRead: false });
+        const { mustRead } = editing;
         const edits = editing.draft.receive(this.#editsOfOthers(editing.stored, stored, read.edits));
-        Object.assign(editing, { stored, characters, hasFailed: false });
+        Object.assign(editing, { stored, characters, mustRead: false });
         this.#guardUnsentEdits();
-        if (hasFailed && editing.draft.hasUnsentEdits) this.#field.delayCalls(this.#queueExchange());
+        if (mustRead && editing.draft.hasUnsentEdits) this.#field.delayCalls(this.#queueExchange());
         if (isNew || edits.length > 0) this.#report(edits);
     }
 

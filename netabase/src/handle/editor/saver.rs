@@ -13,7 +13,7 @@ use futures::FutureExt as _;
 use tokio::sync::Notify;
 
 use super::TextEvent;
-use super::stored_text::{REPLACED, Refreshed, StoredText, TextSource, cannot_save};
+use super::stored_text::{REPLACED, Refreshed, StoredText, TextSource, cannot_save, may_pass};
 use crate::error::{Error, Result};
 use crate::event::Start;
 use crate::handle::watch::Source;
@@ -128,8 +128,10 @@ pub(super) struct Saver {
     changes: Option<Source>,
     /// Until then, a client without a copy has no watch.
     polls_until: time::Instant,
-    /// The last save, if its outcome is unknown.
-    in_doubt: Option<DraftSave>,
+    /// The last save if its outcome is unknown, and how often it was.
+    in_doubt: Option<(DraftSave, u8)>,
+    /// After a save at several places, only a read shows their order in a text that others have replaced.
+    must_read: bool,
 }
 
 impl Saver {
@@ -137,7 +139,8 @@ impl Saver {
         let draft = Draft::new(stored.as_str());
         let state = State { draft, has_record: true, replaced: None, refusal: None, obstacle: None, life: Life::Open };
         let shared = Shared { state: Mutex::new(state), on_edit: Notify::new(), on_progress: Notify::new() };
-        Saver { source, stored, shared: Arc::new(shared), changes: None, polls_until: time::now(), in_doubt: None }
+        let shared = Arc::new(shared);
+        Saver { source, stored, shared, changes: None, polls_until: time::now(), in_doubt: None, must_read: false }
     }
 
     pub(super) fn shared(&self) -> Arc<Shared> {
@@ -170,6 +173,9 @@ impl Saver {
     }
 
     async fn exchange(&mut self) -> Result<()> {
+        if self.must_read {
+            self.refresh().await?;
+        }
         self.save().await?;
         self.shared.on_progress.notify_waiters();
         if lock(&self.shared.state).life == Life::Open {
@@ -180,20 +186,13 @@ impl Saver {
 
     /// Fails if the save must be repeated.
     async fn save(&mut self) -> Result<()> {
-        if let Some(save) = &self.in_doubt {
-            if self.stored.confirm(&self.source, save).await? {
-                lock(&self.shared.state).draft.end_save(&[]);
-            }
-            self.in_doubt = None;
-        }
-
-        let save = lock(&self.shared.state).draft.begin_save();
+        let (save, doubts) = self.in_doubt.take().unwrap_or_else(|| (lock(&self.shared.state).draft.begin_save(), 0));
         let mut saved = Ok(Vec::new());
         if !save.edits.is_empty() {
             self.on_typing();
-            saved = self.stored.save(&self.source, None, &save).await;
+            saved = self.stored.save(&self.source, None, &save, doubts).await;
         }
-        if !save.returning.is_empty() {
+        if !save.returning.is_empty() || doubts > 0 {
             // New text may have waited for this save.
             self.shared.on_edit.notify_one();
         }
@@ -201,13 +200,22 @@ impl Saver {
         let mut state = lock(&self.shared.state);
         state.obstacle = None;
         match saved {
-            Ok(deleted) => state.draft.end_save(&deleted),
+            Ok(deleted) => {
+                state.draft.end_save(&deleted);
+                self.must_read = save.edits.len() > 1;
+            }
             Err(error) if error.may_have_happened() => {
-                self.in_doubt = Some(save);
+                self.in_doubt = Some((save, doubts.saturating_add(1)));
                 return Err(error);
             }
-            Err(error) if may_pass(&error) || has_stopped(&error) => return Err(error),
-            Err(error) => state.refuse_unsaved(error),
+            Err(error) if may_pass(&error) || has_stopped(&error) => {
+                self.in_doubt = (doubts > 0).then_some((save, doubts));
+                return Err(error);
+            }
+            Err(error) => {
+                self.stored.on_refused();
+                state.refuse_unsaved(error);
+            }
         }
         Ok(())
     }
@@ -227,6 +235,7 @@ impl Saver {
             self.changes = Some(origin.records(vtable).watch(vtable).start(plan, Start::Now, None).await?);
         }
         let refreshed = self.stored.refresh(&self.source).await?;
+        self.must_read = false;
         if matches!(&refreshed, Refreshed::Edited(edits) if !edits.is_empty()) {
             self.on_typing();
         }
@@ -277,12 +286,6 @@ impl Drop for Saver {
         state.life = Life::Ended;
         self.shared.on_progress.notify_waiters();
     }
-}
-
-/// Returns whether nothing was written, and the same save can succeed later.
-fn may_pass(error: &Error) -> bool {
-    use Error::{Conflict, Network, NoQuorum, Overloaded, Storage, UpgradePending};
-    matches!(error, NoQuorum | Network { .. } | Overloaded { .. } | Conflict | Storage { .. } | UpgradePending { .. })
 }
 
 fn has_stopped(error: &Error) -> bool {

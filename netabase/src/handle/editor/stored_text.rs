@@ -5,17 +5,17 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::command::WriteRequest;
+use crate::entropy;
 use crate::error::{Error, Result};
 use crate::eventual::{RecordVersion, TextField, TextRead, TextSave, TextSaved, TextStock};
 use crate::handle::Origin;
 use crate::schema::RecordVtable;
-use crate::schema::merge::{Character, DeletedText, DraftSave, IdentifiedText, TextEdit, line_breaks, value_hash};
+use crate::schema::merge::{Character, DeletedText, DraftSave, IdentifiedText, SentKeys, TextEdit, line_breaks, value_hash};
 use crate::tasks::time;
 
-/// After a failover, the next member may lack the last keys until the previous one has restarted. A client waits this long for them.
+/// After a failover, the next member may lack the last keys until the previous one has restarted. A client waits this long for them,
+/// and then sends its own ones again.
 const LACKING_WAIT: Duration = Duration::from_secs(30);
-/// A save whose answer was lost reaches the other members within this time, if its own member still runs.
-const DOUBT_WAIT: Duration = Duration::from_secs(3);
 const LACKING_PAUSE: Duration = Duration::from_millis(250);
 
 pub(super) const REPLACED: &str = "its record was removed, and the key has a new one";
@@ -37,6 +37,8 @@ pub(in crate::handle) struct StoredText {
     version: Option<RecordVersion>,
     /// The last character that this editor has inserted.
     last_key: Option<Character>,
+    /// `None` with a copy, which cannot lack the keys.
+    sent: Option<SentKeys>,
 }
 
 /// What has happened to the text since its last read or save.
@@ -52,7 +54,8 @@ impl StoredText {
     pub(in crate::handle) async fn read(source: &TextSource) -> Result<Option<Self>> {
         Ok(match source.origin.read_text(source.field.clone(), None).await? {
             TextRead::Found { version, text, stock } => {
-                Some(StoredText { text, stock, version: Some(version), last_key: None })
+                let sent = source.is_remote().then(|| SentKeys::new(u64::from_le_bytes(entropy::bytes())));
+                Some(StoredText { text, stock, version: Some(version), last_key: None, sent })
             }
             TextRead::NoRecord | TextRead::Unchanged => None,
         })
@@ -62,7 +65,7 @@ impl StoredText {
         self.text.as_str()
     }
 
-    /// Reads the text again. Changes nothing if it fails or is cancelled.
+    /// Reads the text again. Its letters stay as they are if it fails.
     pub(in crate::handle) async fn refresh(&mut self, source: &TextSource) -> Result<Refreshed> {
         let began = time::now();
         loop {
@@ -75,23 +78,31 @@ impl StoredText {
                 time::sleep(LACKING_PAUSE).await;
                 continue;
             }
+            if self.is_in(&stock) && self.retype_lacking_keys(source, &stock).await? {
+                continue;
+            }
 
             let refreshed = if self.is_in(&stock) {
                 Refreshed::Edited(line_breaks::for_showing(&self.text, self.last_key, self.text.edits_to(&text)))
             } else {
                 Refreshed::Replaced(TextEdit { range: 0..self.as_str().len(), text: text.as_str().to_owned() })
             };
-            *self = StoredText { text, stock, version: Some(version), last_key: self.last_key };
+            self.text = text;
+            self.stock = stock;
+            self.version = Some(version);
             return Ok(refreshed);
         }
     }
 
-    /// Stores edits of this text, and returns what they have deleted if that is known. Changes nothing here if it fails.
+    /// Stores edits of this text, and returns what they have deleted if that is known. Its letters stay as they are if it fails.
+    ///
+    /// After an unknown outcome, the next call must have the same save, and `doubts` counts those outcomes.
     pub(in crate::handle) async fn save(
         &mut self,
         source: &TextSource,
         request: Option<WriteRequest>,
         save: &DraftSave,
+        doubts: u8,
     ) -> Result<Vec<DeletedText>> {
         let failure = |cause| cannot_save(source.vtable.name, cause);
         let began = time::now();
@@ -100,6 +111,7 @@ impl StoredText {
             Some(returned) => returned.edits.clone(),
             None => line_breaks::for_storing(&self.text, &self.stock.known, &save.edits),
         };
+        let label = self.sent.as_ref().map(|sent| sent.label(doubts, edits));
         // Set if the copy lacks a part of this text for good, as after a refused write.
         let mut lacking: Option<TextStock> = None;
         let (first, version) = loop {
@@ -109,7 +121,8 @@ impl StoredText {
                 Some(returned) => self.text.anchor_return(returned),
                 None => self.text.anchor(edits, lacking.as_ref().map(|stock| &stock.known)),
             };
-            let edits = anchored.ok_or_else(|| failure("the edits do not fit its text"))?;
+            let mut edits = anchored.ok_or_else(|| failure("the edits do not fit its text"))?;
+            edits.label = label.clone();
             let generation = lacking.as_ref().unwrap_or(&self.stock).generation;
 
             match source.origin.save_text(request, TextSave { field: source.field.clone(), generation, edits }).await? {
@@ -126,7 +139,10 @@ impl StoredText {
                 }
                 TextSaved::Lacking(stock) if !self.is_in(&stock) => return Err(failure(REPLACED)),
                 TextSaved::Lacking(stock) if lacking.as_ref() == Some(&stock) => return Err(Error::Conflict),
-                TextSaved::Lacking(stock) => lacking = Some(stock),
+                TextSaved::Lacking(stock) => {
+                    let has_retyped = self.retype_lacking_keys(source, &stock).await?;
+                    lacking = (!has_retyped).then_some(stock);
+                }
             }
         };
 
@@ -134,6 +150,9 @@ impl StoredText {
         match &returned {
             Some(returned) => self.text.on_returned(returned),
             None => self.last_key = self.text.on_saved(edits, first).or(self.last_key),
+        }
+        if let Some((sent, label)) = self.sent.as_mut().zip(label) {
+            sent.on_saved(&label, edits, first.filter(|_| returned.is_none()));
         }
         let is_current = |hash: u64| returned.is_none() && hash == value_hash(self.as_str().as_bytes());
         self.version = version.filter(|(_, hash)| is_current(*hash)).map(|(after, _)| after);
@@ -143,27 +162,29 @@ impl StoredText {
         Ok(deleted.unwrap_or_default())
     }
 
-    /// Takes the edits of a save with an unknown outcome if the stored text has them, and returns whether it has.
-    pub(in crate::handle) async fn confirm(&mut self, source: &TextSource, save: &DraftSave) -> Result<bool> {
-        let began = time::now();
-        let edits = &line_breaks::for_storing(&self.text, &self.stock.known, &save.edits);
-        // A deletion can be repeated, and so can its undo.
-        if save.is_return() || edits.iter().all(|edit| edit.text.is_empty()) {
-            return Ok(false);
-        }
+    /// Ends the attempts of a save that was refused.
+    pub(super) fn on_refused(&mut self) {
+        self.sent.iter_mut().for_each(SentKeys::change_secret);
+    }
 
-        while let Some(StoredText { text, stock, .. }) = StoredText::read(source).await? {
-            if let Some(first) = self.text.find_saved(edits, &text).filter(|_| self.is_in(&stock)) {
-                self.last_key = self.text.on_saved(edits, Some(first));
-                self.version = None;
-                return Ok(true);
-            }
-            if time::now() >= began + DOUBT_WAIT && !self.may_catch_up(source, &stock, began) {
-                break;
-            }
-            time::sleep(LACKING_PAUSE).await;
-        }
-        Ok(false)
+    /// Stores those keys of this editor again that only another member has, and cancels them there. Returns whether it has.
+    async fn retype_lacking_keys(&mut self, source: &TextSource, stock: &TextStock) -> Result<bool> {
+        let Some(sent) = &mut self.sent else { return Ok(false) };
+        let Some((label, typed)) = sent.to_retype(&self.text, &stock.known) else { return Ok(false) };
+        let Some(mut edits) = self.text.anchor(&typed, Some(&stock.known)) else { return Ok(false) };
+        edits.label = Some(label.clone());
+
+        let save = TextSave { field: source.field.clone(), generation: stock.generation, edits };
+        let first = match source.origin.save_text(None, save).await {
+            Ok(TextSaved::Stored { first, .. }) => first,
+            Err(error) if error.may_have_happened() || may_pass(&error) => return Err(error),
+            // Without the right to write, the editor continues with what the member has.
+            _ => return Ok(false),
+        };
+        sent.on_retyped(&label, &typed, first, &stock.known);
+        self.last_key = self.text.on_saved(&typed, Some(first)).or(self.last_key);
+        self.version = None;
+        Ok(true)
     }
 
     /// Returns whether a copy has the record of this text, and not a later one under its key. An undo can change the generation.
@@ -190,4 +211,10 @@ impl TextSource {
 pub(super) fn cannot_save(record_name: &str, cause: &str) -> Error {
     let reason = format!("the editor of a `{record_name}` cannot save, since {cause}: store its text in a new record");
     Error::InvalidCall { call: "open_text", reason }
+}
+
+/// Returns whether nothing was written, and the same save can succeed later.
+pub(super) fn may_pass(error: &Error) -> bool {
+    use Error::{Conflict, Network, NoQuorum, Overloaded, Storage, UpgradePending};
+    matches!(error, NoQuorum | Network { .. } | Overloaded { .. } | Conflict | Storage { .. } | UpgradePending { .. })
 }

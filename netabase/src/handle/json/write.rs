@@ -22,6 +22,8 @@ use serde_json::Value;
 
 #[cfg(feature = "tools")]
 pub use self::import::CheckedRecord;
+#[cfg(any(target_family = "wasm", feature = "testing"))]
+pub use self::open_text::PageSave;
 use super::{JsonQuery, JsonRecords, RecordType, invalid};
 #[cfg(doc)]
 use crate::Netabase;

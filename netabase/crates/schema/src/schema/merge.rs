@@ -47,7 +47,7 @@ pub use self::shown::{as_changes, fills_later_fields, has_changes, shown_fields}
 pub use self::text::fuzz;
 pub use self::text::{
     AnchoredEdits, Character, DeletedText, Deletion, Draft, DraftSave, Edit as TextEdit, IdentifiedText,
-    KnownCharacters, Text, line_breaks,
+    KnownCharacters, SentKeys, Text, line_breaks,
 };
 pub(super) use self::value::check_places;
 pub use self::value::{Update, forget_changes, update};

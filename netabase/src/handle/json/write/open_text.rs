@@ -45,6 +45,17 @@ pub struct PageSaved {
     deleted: Vec<PageDeletion>,
 }
 
+/// One save of a page.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct PageSave {
+    pub edits: Vec<TextEdit>,
+    /// The `PageDeletion`s that the edits insert.
+    pub returning: Vec<Value>,
+    /// How often the same save has had an unknown outcome.
+    pub doubts: u8,
+}
+
 /// Only `netabase-javascript` calls these.
 #[doc(hidden)]
 impl JsonRecords {
@@ -69,15 +80,13 @@ impl JsonRecords {
         }
     }
 
-    /// `returning` has the `PageDeletion`s that the edits insert. `is_retry` says that a call with the same ones had an unknown outcome.
     pub async fn save_open_text(
         &self,
         record_type: &str,
         key: &Value,
         field: &str,
         characters: &str,
-        (edits, returning): (Vec<TextEdit>, Vec<Value>),
-        is_retry: bool,
+        PageSave { edits, returning, doubts }: PageSave,
     ) -> Result<PageSaved> {
         let mut stored: StoredText = decode(characters)?;
         let source = self.text_source(record_type, key, field)?;
@@ -86,10 +95,8 @@ impl JsonRecords {
 
         let save = DraftSave { edits, returning: returning.into_iter().map(returning_text).collect::<Result<_>>()? };
         let mut deleted = Vec::new();
-        if !(is_retry && stored.confirm(&source, &save).await?) {
-            for DeletedText { text, deletion } in stored.save(&source, request, &save).await? {
-                deleted.push(PageDeletion { text, deletion: deletion.as_ref().map(encode).transpose()?, skipped: 0 });
-            }
+        for DeletedText { text, deletion } in stored.save(&source, request, &save, doubts).await? {
+            deleted.push(PageDeletion { text, deletion: deletion.as_ref().map(encode).transpose()?, skipped: 0 });
         }
         Ok(PageSaved { characters: encode(&stored)?, deleted })
     }

@@ -14,10 +14,12 @@ mod gap;
 mod identified;
 mod joined;
 mod keystrokes;
+mod labels;
 pub mod line_breaks;
 mod order;
 mod ranges;
 mod returns;
+mod sent_keys;
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -35,6 +37,7 @@ pub use self::draft::Draft;
 pub use self::edit::Edit;
 pub use self::identified::{IdentifiedText, KnownCharacters};
 pub(super) use self::joined::JoinedText;
+pub use self::sent_keys::SentKeys;
 use super::{Difference, Merge};
 
 /// A text that several nodes can edit at the same time, in a record with `consistency = "eventual"`.

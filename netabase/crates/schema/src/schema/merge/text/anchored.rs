@@ -5,10 +5,11 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 use super::ancestors::Ancestors;
-use super::characters::{count, take};
+use super::characters::take;
 use super::contribution::{Author, Character, Place, TextContribution};
-use super::edit::Edit;
+use super::edit::{self, Edit};
 use super::gap::Gap;
+use super::labels::{KeyRun, Label, editor_of};
 use super::order::{Order, Positions};
 use super::returns::Return;
 use crate::schema::merge::OwnWrite;
@@ -19,6 +20,8 @@ pub struct AnchoredEdits {
     pub(super) insertions: Vec<Insertion>,
     pub(super) removals: Vec<(Author, Range<u64>)>,
     pub(super) returns: Vec<Return>,
+    /// Only from an editor without a copy.
+    pub label: Option<Label>,
 }
 
 /// A string between two characters that are neighbours for its writer. `None` stands for an end of the text.
@@ -41,9 +44,8 @@ impl AnchoredEdits {
             }
         }
 
-        let inserted: u64 = edits.iter().map(|edit| count(&edit.text)).sum();
-        let removals = vec![(next.author, next.number..next.number.saturating_add(inserted))];
-        AnchoredEdits { insertions: Vec::new(), removals, returns }
+        let removals = vec![(next.author, next.number..next.number.saturating_add(edit::inserted_characters(edits)))];
+        AnchoredEdits { removals, returns, ..AnchoredEdits::default() }
     }
 
     /// Returns the approximate size in a message.
@@ -95,6 +97,15 @@ impl AnchoredEdits {
         // If a member has refused the removal, its characters are back already, and there is nothing to withdraw.
         let is_hidden = |it: &&Return| it.last().and_then(bytes_of).is_some_and(|bytes| bytes.is_empty());
         self.returns.iter().filter(is_hidden).for_each(|returned| contribution.returns.add(first.author, returned));
+
+        if let Some(Label { secret, first_key, cancels, .. }) = &self.label {
+            let cancels = cancels.iter().filter(|(_, keys)| !keys.is_empty());
+            contribution.remove_all(write.writer, cancels.map(|(secret, keys)| (editor_of(*secret), keys.clone())));
+            let numbers = first.number..contribution.length();
+            if !numbers.is_empty() {
+                contribution.labels.add(editor_of(*secret), KeyRun { first_key: *first_key, numbers });
+            }
+        }
         Some(first)
     }
 

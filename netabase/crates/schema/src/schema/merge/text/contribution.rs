@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::characters::{count, take};
 use super::edit::Edit;
 use super::encoding::EncodedBlocks;
+use super::labels::Labels;
 use super::order::Positions;
 use super::ranges::Ranges;
 use super::returns::Returns;
@@ -73,6 +74,8 @@ pub struct TextContribution {
     pub(super) others: Vec<(Author, Ranges)>,
     #[serde(skip)]
     pub(super) returns: Returns,
+    #[serde(skip)]
+    pub(super) labels: Labels,
     #[serde(skip)]
     pub(super) encoded: EncodedBlocks,
 }
@@ -236,10 +239,12 @@ impl TextContribution {
 
     /// Drops own characters that other writers have removed. Those writers keep their removals, since a node may receive
     /// their contributions without this change.
-    pub(super) fn drop_removed<'c>(&mut self, writer: u64, others: impl Iterator<Item = &'c TextContribution>) {
+    pub(super) fn drop_removed<'c>(&mut self, writer: u64, others: impl Iterator<Item = &'c TextContribution> + Clone) {
         // The limit spares characters that a hostile peer has removed in advance.
         let (author, length) = (self.author(writer), self.length());
-        let removed = others.flat_map(|other| other.removed_of(author)).map(|it| it.start..it.end.min(length));
+        let removed_of = |author| others.clone().flat_map(move |other| other.removed_of(author)).cloned();
+        let cancelled = self.labels.cancelled(|editor| removed_of(editor).collect());
+        let removed = removed_of(author).chain(cancelled).map(|it| it.start..it.end.min(length));
         let removed: Ranges = removed.filter(|numbers| !self.removed.contains_all(numbers)).collect();
         if !removed.is_empty() {
             let dropped = Vec::from_iter(removed.without(&self.removed).iter().cloned());

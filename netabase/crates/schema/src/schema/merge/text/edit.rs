@@ -81,3 +81,7 @@ pub(super) fn add(edits: &mut Vec<Edit>, range: Range<usize>, text: &str) {
 pub(super) fn is_in_word(character: char) -> bool {
     character.is_alphanumeric() && !('\u{2e80}'..='\u{9fff}').contains(&character)
 }
+
+pub(super) fn inserted_characters(edits: &[Edit]) -> u64 {
+    edits.iter().map(|edit| super::characters::count(&edit.text)).sum()
+}

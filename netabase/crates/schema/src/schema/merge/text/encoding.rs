@@ -1,9 +1,10 @@
-//! The bytes of a contribution to a text. They are those of its `Serialize`, and then of its `Returns`. The blocks that the previous
-//! contribution of its writer had are not encoded or decoded again.
+//! The bytes of a contribution to a text. They are those of its `Serialize`, then of its `Returns` and its `Labels`, without empty
+//! ones at the end. The blocks that the previous contribution of its writer had are not encoded or decoded again.
 
 use bytes::Bytes;
 
 use super::contribution::{Block, TextContribution};
+use super::labels::Labels;
 use super::returns::Returns;
 use crate::schema::codec::{self, CodecError};
 
@@ -24,8 +25,11 @@ impl TextContribution {
         let end = out.len();
         self.blocks[count..].iter().try_for_each(|block| codec::encode_into(block, &mut out))?;
         codec::encode_into(&(&self.text, &self.removed, &self.others), &mut out)?;
-        if !self.returns.is_empty() {
+        if !self.returns.is_empty() || !self.labels.is_empty() {
             codec::encode_into(&self.returns, &mut out)?;
+        }
+        if !self.labels.is_empty() {
+            codec::encode_into(&self.labels, &mut out)?;
         }
         self.encoded = EncodedBlocks { count, bytes: Bytes::copy_from_slice(&out[start..end]) };
         Ok(out.into())
@@ -46,8 +50,9 @@ impl TextContribution {
             blocks.push(codec::decode_from(&mut bytes)?);
         }
         let (text, removed, others) = codec::decode_from(&mut bytes)?;
-        let returns = if bytes.is_empty() { Returns::default() } else { codec::decode(bytes)? };
+        let returns = if bytes.is_empty() { Returns::default() } else { codec::decode_from(&mut bytes)? };
+        let labels = if bytes.is_empty() { Labels::default() } else { codec::decode(bytes)? };
         let encoded = EncodedBlocks { count, bytes: Bytes::copy_from_slice(&all[..end]) };
-        Ok(TextContribution { first, blocks, text, removed, others, returns, encoded })
+        Ok(TextContribution { first, blocks, text, removed, others, returns, labels, encoded })
     }
 }

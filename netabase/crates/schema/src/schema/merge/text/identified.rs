@@ -15,6 +15,7 @@ use super::contribution::{Author, Character};
 use super::deleted::{DeletedText, Deletion, DraftSave};
 use super::edit::{self, Edit};
 use super::order::{Order, RUN_CHARACTERS_MAX};
+use super::ranges::Ranges;
 
 /// Stands for the author of saved characters whose identities are unknown. The next version replaces them.
 const NO_AUTHOR: Author = Author { writer: 0, first: 0 };
@@ -48,8 +49,12 @@ impl KnownCharacters {
         KnownCharacters(known)
     }
 
+    pub(super) fn count_of(&self, author: Author) -> u64 {
+        self.0.get(&author).copied().unwrap_or(0)
+    }
+
     fn part_of(&self, span: &Span) -> Range<u64> {
-        span.numbers.start..span.numbers.end.min(self.0.get(&span.author).copied().unwrap_or(0))
+        span.numbers.start..span.numbers.end.min(self.count_of(span.author))
     }
 
     /// Returns whether the author of the character at this position has inserted no later one.
@@ -149,7 +154,7 @@ impl IdentifiedText {
         let unknown = self.spans.iter().filter(|span| first.is_none() && span.author == NO_AUTHOR);
         let after_unknown = || unknown.map(|span| span.numbers.end).max().unwrap_or(0);
         let first = first.unwrap_or_else(|| Character { author: NO_AUTHOR, number: after_unknown() });
-        let inserted: u64 = edits.iter().map(|edit| count(&edit.text)).sum();
+        let inserted = edit::inserted_characters(edits);
         self.edit(edits, [(first, inserted)].into_iter());
         Some(Character { number: first.number.saturating_add(inserted.checked_sub(1)?), ..first })
     }
@@ -194,23 +199,25 @@ impl IdentifiedText {
         }
     }
 
-    /// Returns the first character that a save of these edits has inserted, if a later version has that text at its place.
-    pub fn find_saved(&self, edits: &[Edit], newer: &IdentifiedText) -> Option<Character> {
-        let own = edits.iter().find(|edit| !edit.text.is_empty())?;
+    /// Returns the edits that replace these characters by equal ones.
+    pub(super) fn retyping(&self, characters: &[(Author, Range<u64>)]) -> Vec<Edit> {
+        let mut edits = Vec::new();
+        let mut end = 0;
+        for Span { author, numbers, bytes } in &self.spans {
+            let mut rest = &self.text[end..end + bytes];
+            end += bytes;
 
-        let mut removed = 0;
-        let mut inserted = 0;
-        for Edit { range, text } in self.edits_to(newer) {
-            if range.start <= own.range.end
-                && own.range.start <= range.end
-                && let Some(offset) = text.find(&own.text)
-            {
-                return newer.character_at(range.start - removed + inserted + offset);
+            let of_author = characters.iter().filter(|(other, _)| other == author);
+            let mut next = numbers.start;
+            for part in Ranges::from_iter(of_author.map(|(_, numbers)| numbers.clone())).within(numbers) {
+                take(&mut rest, part.start - next);
+                let start = end - rest.len();
+                let letters = take(&mut rest, part.end - part.start);
+                edit::push(&mut edits, start..start + letters.len(), letters);
+                next = part.end;
             }
-            removed += range.len();
-            inserted += text.len();
         }
-        None
+        edits
     }
 
     /// Returns the edits that lead to another version: they remove the characters that only this one has, and insert those of the other.

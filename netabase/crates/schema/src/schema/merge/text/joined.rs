@@ -11,6 +11,7 @@ use super::contribution::{Author, Character, Place, TextContribution};
 use super::edit::Edit;
 use super::identified::{IdentifiedText, KnownCharacters};
 use super::keystrokes::Keystrokes;
+use super::labels::editor_of;
 use super::order::Order;
 use super::ranges::Ranges;
 use super::returns::Removals;
@@ -55,9 +56,23 @@ impl JoinedText {
     ) -> Option<(TextContribution, Character)> {
         self.update();
         let mut contribution = self.contributions.get(&write.writer).cloned().unwrap_or_default();
+        if let Some(first) = self.earlier_attempt(edits) {
+            return Some((contribution, first));
+        }
+
         let first = edits.add_to(&mut contribution, write, &self.order, Ancestors::new(&self.contributions))?;
         contribution.drop_removed(write.writer, self.contributions.values());
         Some((contribution, first))
+    }
+
+    /// Returns the first new character of these edits, if they are stored already.
+    fn earlier_attempt(&self, edits: &AnchoredEdits) -> Option<Character> {
+        let label = edits.label.as_ref()?;
+        let editor = editor_of(label.repeats?);
+        self.contributions.iter().find_map(|(writer, contribution)| {
+            let number = contribution.labels.find(editor, label.first_key)?;
+            Some(Character { author: contribution.author(*writer), number })
+        })
     }
 
     /// Returns the contribution of a writer without the characters that others have removed. `None` if it has no such characters.
@@ -82,6 +97,11 @@ impl JoinedText {
         if self.unread > UNREAD_MAX || self.order.incomplete().range(of_writer).any(is_awaited) {
             return None;
         }
+        // The author that stands for an editor is incomplete once a key of it is cancelled.
+        if new.labels.differ_in(&old.labels, |editor| self.order.incomplete().contains(editor)) {
+            return None;
+        }
+
         let Keystrokes { inserted, removed, dropped } = Keystrokes::between(old, new, writer)?;
         for (first, place, text) in inserted {
             self.order.insert(first, place, text)?;

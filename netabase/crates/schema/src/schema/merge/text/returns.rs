@@ -133,6 +133,12 @@ impl Removals {
             }
         }
 
+        for (writer, contribution) in contributions.iter().filter(|(_, it)| !it.labels.is_empty()) {
+            let keys_of = |editor| standing.get(&editor).into_iter().flatten().cloned().collect();
+            let cancelled = contribution.labels.cancelled(keys_of);
+            standing.entry(contribution.author(*writer)).or_default().extend(cancelled);
+        }
+
         let is_awaited = |((remover, author), numbers): &(&(Author, Author), &Ranges)| {
             !contributions.get(&remover.writer).is_some_and(|it| it.has_removed(*remover, *author, numbers))
         };

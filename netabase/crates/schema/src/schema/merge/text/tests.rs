@@ -1,6 +1,7 @@
 //! Texts without records and nodes.
 
 mod anchored;
+mod editors;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
