@@ -333,7 +333,9 @@ impl History {
         let has_put = !has_trash && unsent.iter().any(|it| it.kind == Kind::Put);
         let is_removed = device.live_records().iter().any(|record| self.has_ended(*record));
         let is_over = is_removed && ((self.is_purged() && has_trash) || !(is_restore || has_put));
-        let is_missed = |change: &&Change| self.is_missed_by_all(change, &both);
+        // Without a trash, a new record leaves no trace of what the removal has seen.
+        let is_replaced = !has_trash && device.era() < self.era();
+        let is_missed = |change: &&Change| self.is_missed_by_all(change, &both) || (is_replaced && change.is_write());
         if (is_over || device.era() < self.era()) && unsent.iter().any(is_missed) {
             return Decision::RefuseChange;
         }
@@ -394,6 +396,12 @@ impl History {
         let is_rival = |(one, other): (&Change, &Change)| sets_all(one) && sets_all(other);
         if removals().next().is_some() && concurrent().any(is_rival) {
             return Some("a put is concurrent with another one, and one of them was removed");
+        }
+        let is_new_or_replaced = |(put, removal): (&Change, &Change)| {
+            put.kind == Kind::Put && removal.is_removal() && !self.has_missed(removal, put)
+        };
+        if concurrent().any(is_new_or_replaced) {
+            return Some("a removal has seen later changes than a put, which may also count as a new record");
         }
         let is_forgotten = |removal: &Change, kept: &Change| {
             all().any(|it| it.is_write() && removal.seen.contains(&it.id) && it.is_concurrent_with(kept))

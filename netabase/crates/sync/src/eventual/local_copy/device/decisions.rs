@@ -14,7 +14,7 @@ use super::uploaded::mark_uploaded;
 use crate::error::Result;
 use crate::eventual::WriteRefusal;
 use crate::eventual::local_copy::draft::CopyDraft;
-use crate::eventual::local_copy::merged::Contributions;
+use crate::eventual::local_copy::merged::{Contributions, Fate};
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::replication::{Replaced, check_row_size, prepare_row};
 use crate::eventual::local_copy::scopes::is_only_removal;
@@ -133,9 +133,20 @@ pub(in crate::eventual::local_copy) fn settle(
     subscriber.store(parts, subscription)
 }
 
+/// Leaves out those that the user has removed with their record. The changes of others may show that record again.
 fn discarded_contributions<'r>(sent: &'r [Row], slots: &[Slot]) -> Vec<&'r Row> {
+    let mut own = Fate::default();
+    sent.iter().filter_map(Fate::of_row).for_each(|fate| own.join(&fate));
+    let returned_at = sent.iter().find_map(|row| row.field_times.as_ref()?.returned_at());
+    let is_wanted = |row: &&Row| {
+        let (author, sequence) = row.position();
+        let mut removals = own.wanted_removals().filter(|removal| removal.field_times.returned_at() >= returned_at);
+        let contribution = row.content.contribution();
+        contribution.is_some_and(|it| !removals.any(|removal| removal.has_seen_contribution(author, sequence, it.generation)))
+    };
+
     let discarded = sent.iter().zip(slots).filter(|(_, slot)| matches!(slot, Slot::Empty));
-    discarded.map(|(row, _)| row).filter(|row| row.content.contribution().is_some()).collect()
+    discarded.map(|(row, _)| row).filter(is_wanted).collect()
 }
 
 /// A member discards the contributions that do not count there. If this device shows their text, the app must get it back.

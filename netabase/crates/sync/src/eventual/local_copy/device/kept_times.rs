@@ -13,7 +13,7 @@ use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::merged::known_times;
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::stored::{current_write, damaged, stored_times, stored_value};
-use crate::eventual::row::{CurrentWrite, Generation};
+use crate::eventual::row::{CurrentWrite, Generation, HybridTime};
 use crate::eventual::scopes::Refused;
 use crate::schema::{RecordId, RecordVtable, codec};
 use crate::storage::Rows;
@@ -29,12 +29,14 @@ impl KeptTimes {
     pub(super) fn keep(draft: &mut CopyDraft<'_>, id: u64, record: RecordId, key: &[u8]) -> Result<()> {
         let Some(write) = draft.current(record, key)? else { return Ok(()) };
         let stored = stored_times(draft.rows(), write.position())?;
-        // The refused write has set all fields, and so does its retry.
-        if stored.is_none() && is_unsent(draft, record, key, &write)? {
+        let sets_all = stored.is_none() && is_unsent(draft, record, key, &write)?;
+        if sets_all && write.generation.is_none() {
             return Ok(());
         }
 
         let times = match known_times(draft, record, &write)? {
+            // Its retry sets all fields again, whatever their times are by then. Only its generation tells its record from others.
+            _ if sets_all => FieldTimes::all(HybridTime::MAX),
             Some(times) => times,
             None if write.generation.is_some() => FieldTimes::all(write.times(stored).rest()),
             None => return Ok(()),
@@ -115,7 +117,6 @@ pub(super) fn with_unedited_fields(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::eventual::row::HybridTime;
 
     /// The fixture of these rows.
     #[test]
