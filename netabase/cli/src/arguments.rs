@@ -243,6 +243,22 @@ pub(crate) enum Inspect {
         /// The fields as JSON [default: standard input]
         patch: Option<String>,
     },
+    /// Give an eventually consistent record the key that a patch sets, such as {"board": 2}
+    Move {
+        #[command(flatten)]
+        name: RecordName,
+        /// The fields as JSON [default: standard input]
+        patch: Option<String>,
+    },
+    /// List the removed records with merged fields that can still be restored, or restore one
+    Trash {
+        /// The record type, as `status` prints it
+        #[arg(value_name = "TYPE")]
+        record_type: String,
+        /// Restore the record with this key
+        #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
+        restore: Option<String>,
+    },
     /// Store a record under a generated key, and print it
     Create {
         /// The record type, as `status` prints it

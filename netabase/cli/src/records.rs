@@ -2,7 +2,7 @@
 
 use std::io::{self, Read};
 
-use netabase::{Cursor, JsonEntry, JsonQuery, JsonRecords};
+use netabase::{Cursor, JsonEntry, JsonQuery, JsonRecords, RemovedRecord};
 use serde_json::{Value, json};
 
 use crate::arguments::{Order, RecordName, Selection};
@@ -150,6 +150,41 @@ impl Session<'_> {
         let updated = records.update_record(&record_type, &key, &patch).await?;
         let receipt = updated.ok_or(Failure::NotFound { record_type, key })?;
         self.options.print(&json!({"round": receipt.round()}), || "Changed.".into())
+    }
+
+    pub(crate) async fn move_record(
+        &self,
+        RecordName { record_type, key }: RecordName,
+        patch: Option<String>,
+    ) -> Result {
+        let records = self.inspector.records();
+        let key = records.parse_key(&record_type, None, &key)?;
+        let patch = self.read_record(&record_type, patch).await?;
+
+        records.move_record(&record_type, &key, &patch).await?.ok_or(Failure::NotFound { record_type, key })?;
+        self.options.print(&json!({"moved": true}), || "Moved.".into())
+    }
+
+    pub(crate) async fn trash(&self, record_type: &str) -> Result {
+        let records = self.inspector.records();
+        let removed = records.trash(record_type, &JsonQuery::all()).await?;
+        if self.options.json {
+            return print_json(removed.iter().map(RemovedRecord::record));
+        }
+        let mut found = RecordTable::new(records.describe(record_type)?.fields);
+        removed.iter().for_each(|removed| found.add(removed.record()));
+        print_text(&found.into_text())
+    }
+
+    pub(crate) async fn restore_from_trash(&self, record_type: &str, key: &str) -> Result {
+        let records = self.inspector.records();
+        let key = records.parse_key(record_type, None, key)?;
+        if records.restore_from_trash(record_type, &key).await?.is_none() {
+            let reason =
+                format!("the trash has no `{record_type}` with the key {key}: leave out `--restore` to list it");
+            return Err(Failure::Usage(reason));
+        }
+        self.options.print(&json!({"restored": true}), || "Restored.".into())
     }
 
     pub(crate) async fn create(&self, record_type: &str, record: Option<String>) -> Result {

@@ -143,7 +143,9 @@ impl Draft {
             .expect("each record has a result")?;
         let key = checked.key().clone();
         if self.key.as_ref().is_some_and(|edited_key| *edited_key != key) {
-            return Err(refused("The key cannot change: create a new record, and remove this one."));
+            let remedy =
+                if self.model.is_eventual { "run `netabase move`" } else { "create a new record, and remove this one" };
+            return Err(refused(format!("The key cannot change here: {remedy}.")));
         }
 
         if records.put_checked_if(&record, checked, |stored| hash(stored.as_ref()) == self.before).await? {

@@ -93,6 +93,7 @@ mod references;
 mod remove;
 mod routes;
 mod schema;
+mod trash;
 mod values;
 
 use std::fmt;

@@ -17,6 +17,7 @@ pub(super) struct Model {
     pub(super) name: String,
     pub(super) version: u8,
     pub(super) is_eventual: bool,
+    pub(super) has_trash: bool,
     pub(super) record: ValueType,
     /// The field of a generated key.
     pub(super) generated: Option<String>,
@@ -91,7 +92,16 @@ impl Model {
             return Err(refused(format!("the schema describes a key or an index of `{name}` without fields")));
         }
         let (generated, is_eventual) = (version.for_tools.generated.clone(), described.eventual);
-        Ok(Model { name: described.name, version: described.version, is_eventual, record, generated, indexes })
+        let has_trash = version.has_merged_fields();
+        Ok(Model {
+            name: described.name,
+            version: described.version,
+            is_eventual,
+            has_trash,
+            record,
+            generated,
+            indexes,
+        })
     }
 
     pub(super) fn all(records: &JsonRecords) -> Result<Vec<Model>> {

@@ -55,6 +55,7 @@ async fn content(site: &Site, filter: &Filter, removed: Option<u64>) -> Result<M
                         "Download"
                     }
                 }
+                @if model.has_trash && !site.is_directory() { a #trash .button href=(site.type_link("trash", &model.name)) { "Trash" } }
                 @if site.console().editing { a #new .button href=(site.type_link("edit", &model.name)) { "New record" } }
             }
         }

@@ -11,7 +11,7 @@ use tokio::net::TcpListener;
 
 use super::monitor::Monitor;
 use super::probes::probes;
-use super::{Console, Shared, download, edit, guard, overview, record, records, remove, schema};
+use super::{Console, Shared, download, edit, guard, overview, record, records, remove, schema, trash};
 
 /// The largest form of a record. A record has at most 16 MiB, and a browser sends three bytes for some of them.
 const FORM_BYTES_MAX: usize = 64 << 20;
@@ -27,6 +27,7 @@ impl Console {
             .route("/record", get(record::show))
             .route("/edit", get(edit::show).post(edit::save).layer(DefaultBodyLimit::max(FORM_BYTES_MAX)))
             .route("/remove", post(remove::submit))
+            .route("/trash", get(trash::show).post(trash::restore))
             .route("/download", get(download::send))
             .route("/schema", get(schema::show))
             .route_layer(middleware::from_fn_with_state(Arc::clone(&shared), guard::require_token))

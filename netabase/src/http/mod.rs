@@ -84,12 +84,12 @@
 //! the document marks no field as required. A write still needs them. The TypeScript type then also lacks the `?` of fields with
 //! `skip_serializing_if`.
 
+mod eventual;
 mod openapi;
 mod origins;
 mod problem;
 mod read;
 mod request;
-mod trash;
 mod watch;
 mod write;
 
@@ -208,8 +208,9 @@ impl Api {
             .route("/count/{type}", get(read::count))
             .route("/totals/{type}", get(read::totals))
             .route("/totals_by/{type}", get(read::totals_by))
-            .route("/trash/{type}", get(trash::page))
-            .route("/trash/{type}/{key}", post(trash::restore))
+            .route("/trash/{type}", get(eventual::trash))
+            .route("/trash/{type}/{key}", post(eventual::restore))
+            .route("/move/{type}/{key}", post(eventual::move_record))
             .route("/watch/{type}", get(watch::watch))
             .route("/transaction", post(write::transaction))
             .method_not_allowed_fallback(async move || no_route(StatusCode::METHOD_NOT_ALLOWED))

@@ -22,6 +22,7 @@ pub(super) async fn document(
         let schemas = components.add(version);
         paths.extend(routes_of(record_type, &schemas));
         paths.extend(totals_routes(record_type));
+        paths.extend(record_type.eventual.then(|| move_route(&record_type.name, &schemas.key)));
         if version.has_merged_fields() {
             paths.extend(trash_routes(record_type, &schemas));
         }
@@ -130,6 +131,14 @@ fn key_in_path(key: &Value) -> Value {
     let description =
         "7, Paris, or a JSON array if it has several fields. Write a text that begins with a quote as a JSON string";
     parameter("path", "key", spelled, description)
+}
+
+fn move_route(name: &str, key: &Value) -> (String, Value) {
+    let route = Route::new(format!("move_{name}"), name, "Give a record the key that a patch sets")
+        .with([key_in_path(key)])
+        .takes_patch()
+        .returns("204", json!({"description": "The record has its new key"}));
+    (format!("/move/{name}/{{key}}"), json!({"post": route.0}))
 }
 
 fn trash_routes(record_type: &JsonType, RecordSchemas { record, key, .. }: &RecordSchemas) -> [(String, Value); 2] {

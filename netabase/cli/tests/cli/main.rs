@@ -18,6 +18,7 @@ mod released;
 mod restore_store;
 mod sqlite_schema;
 mod store_files;
+mod trash;
 mod undo;
 mod upgrades;
 mod web;

@@ -64,6 +64,12 @@ impl Site {
             .await
     }
 
+    /// Returns the header that opens the console.
+    pub(crate) async fn cookie(&self) -> Result<String> {
+        let login = send(&self.address, &format!("GET /db?token={TOKEN}"), &[], "").await?;
+        Ok(format!("cookie: {}", login.header("set-cookie")))
+    }
+
     pub(crate) async fn get(&self, path: &str) -> Result<Value> {
         self.api(&format!("GET {path}"), &[], "").await?.json().await
     }

@@ -5,9 +5,9 @@
 //! - Only a node has rules, so the records of such a user are always in this process.
 
 mod changes;
+mod eventual;
 mod operations;
 mod tag;
-mod trash;
 
 use std::sync::Arc;
 

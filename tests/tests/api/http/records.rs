@@ -188,7 +188,7 @@ async fn nothing_is_open_by_default() -> Result<()> {
     let document = user.get("openapi.json").await.ok();
     assert_eq!(document["servers"][0]["url"], "/api");
     let routes = document["paths"].as_object().expect("the document has paths");
-    assert_eq!(routes.len(), 4 * 4 + 2 * 2 + 2 + 1);
+    assert_eq!(routes.len(), 4 * 4 + 2 * 2 + 2 + 1 + 1);
     for (path, methods) in routes {
         for method in methods.as_object().expect("a path has methods").keys() {
             let answer = user.with_token("").send(&method.to_uppercase(), &path[1..].replace("{key}", "1"), "{}").await;

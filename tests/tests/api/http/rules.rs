@@ -197,6 +197,13 @@ async fn a_user_lists_and_restores_only_own_trash() -> Result<()> {
     }
     assert_eq!(admin.send("POST", &of_board("secret"), "").await.status, 204);
     assert!(db.query(boards::Card::all()).await? == ["secret", "team"].map(card));
+
+    // A move needs the rights for both keys.
+    for (from, to, status) in [("secret", "team", 404), ("team", "news", 403)] {
+        let path = of_board(from).replace("trash", "move");
+        assert_eq!(user.send("POST", &path, &json!({"board": to, "id": 2}).to_string()).await.status, status, "{from}");
+    }
+    assert!(db.query(boards::Card::all()).await? == ["secret", "team"].map(card));
     cluster.shutdown().await
 }
 

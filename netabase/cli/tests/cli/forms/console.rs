@@ -4,21 +4,16 @@ use futures::future::try_join_all;
 use url::form_urlencoded::Serializer;
 
 use crate::Result;
-use crate::web::{Site, TOKEN, send};
+use crate::web::{Site, send};
 
 const SUBMITS: usize = 2;
 
 /// The name and the value of each control that a browser would send.
 pub(super) type Form = Vec<(String, String)>;
 
-async fn cookie(site: &Site) -> Result<String> {
-    let login = send(&site.address, &format!("GET /db?token={TOKEN}"), &[], "").await?;
-    Ok(format!("cookie: {}", login.header("set-cookie")))
-}
-
 pub(super) async fn read_form(site: &Site, record_type: &str, id: u64) -> Result<Form> {
     let request = format!("GET /db/edit?type={record_type}&key={id}");
-    let page = send(&site.address, &request, &[&cookie(site).await?], "").await?.text().await?;
+    let page = send(&site.address, &request, &[&site.cookie().await?], "").await?.text().await?;
     let (_, form) = page.split_once(r#"action="/db/edit""#).ok_or_else(|| format!("there is no form in {page}"))?;
 
     let mut controls = Form::new();
@@ -55,7 +50,7 @@ pub(super) async fn submit_as_new(site: &Site, mut form: Form) -> Result {
     form.retain(|(name, _)| name != "key" && name != "before");
     let body = Serializer::new(String::new()).extend_pairs(&form).finish();
     let origin = format!("origin: http://{}", site.address);
-    let headers = [&cookie(site).await?, &origin, "content-type: application/x-www-form-urlencoded"];
+    let headers = [&site.cookie().await?, &origin, "content-type: application/x-www-form-urlencoded"];
 
     let mut refusals = Vec::new();
     for answer in try_join_all([(); SUBMITS].map(|()| send(&site.address, "POST /db/edit", &headers, &body))).await? {

@@ -1,4 +1,4 @@
-//! The trash, within the rules for a caller.
+//! The trash and moves, within the rules for a caller.
 
 use bytes::Bytes;
 use data_encoding::BASE64URL_NOPAD;
@@ -62,6 +62,11 @@ impl Caller {
         self.write_on(Basis::Restore(facts.identity), Write::Insert { record: record_type.id, value })
             .await
             .map(|_| true)
+    }
+
+    /// Returns whether the key has a record that the caller may read.
+    pub(crate) async fn move_record(&self, name: &str, key: &Value, patch: &Value) -> Result<bool> {
+        Ok(self.records.move_in(self, name, key, patch).await?.is_some())
     }
 
     /// Makes the checks of a read first, since the login may have ended at the other nodes.
