@@ -9,7 +9,7 @@ use std::sync::Arc;
 pub use self::tx::MigrationTx;
 use crate::error::{Error, Result};
 use crate::machine::{Step, StepBatch, StepClosure, StepRecord, StepRelease};
-use crate::schema::{Agreed, Catalog, DeclaredIn, RecordId, Schema, StepDeclaration};
+use crate::schema::{Agreed, Catalog, DeclaredIn, FormerSteps, RecordId, Schema, StepDeclaration};
 
 /// Named steps that move or compute data when a database meets a new release of your program.
 ///
@@ -133,7 +133,7 @@ impl<S: Schema> Migrations<S> {
 
     /// Appends a step that calls `step` for each record of the type `R`, in the order of their keys. `R` may be retired with `moved_by`.
     ///
-    /// The name identifies the step, so a renamed step runs again. It must have 1 to 200 bytes, and differ from the other names.
+    /// The name identifies the step: [`renamed_from`](Self::renamed_from) changes it. It must have 1 to 200 bytes, and differ from the other names.
     /// Otherwise the start fails with [`Error::Configuration`].
     ///
     /// The writes for one record take effect together, and exactly once. The closure itself runs at least twice for a record, so
@@ -191,6 +191,37 @@ impl<S: Schema> Migrations<S> {
         self
     }
 
+    /// States that the previous step had this name in an earlier release. A database that has finished it does not run it again.
+    ///
+    /// A program that lacks a finished step and has a new one fails with [`Error::Configuration`], since both may be the same. This call
+    /// or [`deleted`](Self::deleted) resolves that.
+    ///
+    /// ```
+    /// # use netabase::{Migrations, prelude::*};
+    /// # #[derive(Clone, serde::Serialize, serde::Deserialize, NetabaseSchema)]
+    /// # struct Product { #[netabase(key)] id: u64, price: u64 }
+    /// let steps = Migrations::<Product>::new()
+    ///     .deleted("drop the samples")
+    ///     .for_each("prices in cents", |tx, old: Product| tx.put_record(Product { price: old.price * 100, ..old }))
+    ///     .renamed_from("prices in cnets");
+    /// ```
+    ///
+    /// # Panics
+    /// If no step precedes it.
+    #[must_use]
+    pub fn renamed_from(mut self, name: &str) -> Self {
+        let step = self.list.steps.last().expect("`renamed_from` must follow the step that had this name");
+        self.list.former.add(name, Some(&step.declaration));
+        self
+    }
+
+    /// States that you have deleted the step with this name, and that none of the others is that step.
+    #[must_use]
+    pub fn deleted(mut self, name: &str) -> Self {
+        self.list.former.add(name, None);
+        self
+    }
+
     /// Marks the release in which the type `R` has got this version. The steps before the mark are older, and those after it are not.
     ///
     /// A database that skips releases runs their steps under the newest schema. With this mark, an older step triggers no `cascade`, no
@@ -244,6 +275,7 @@ pub(crate) struct StepList {
     pub(crate) steps: Vec<Step>,
     /// The calls of `since`, in their order.
     marks: Vec<(RecordId, u8)>,
+    former: FormerSteps,
 }
 
 impl StepList {
@@ -266,7 +298,8 @@ impl StepList {
     /// Returns the catalog of a program with these steps.
     pub(crate) fn declare_in(&self, catalog: Catalog) -> Result<Catalog> {
         self.check_marks(&catalog).map_err(|reason| Error::Configuration { option: "migrations", reason })?;
-        catalog.with_steps(self.steps.iter().map(|step| step.declaration.clone()).collect(), self.first_seed())
+        let steps = self.steps.iter().map(|step| step.declaration.clone()).collect();
+        Ok(catalog.with_steps(steps, self.first_seed())?.with_former_steps(self.former.clone()))
     }
 
     fn first_seed(&self) -> Option<usize> {

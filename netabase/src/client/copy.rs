@@ -293,8 +293,8 @@ impl CopyFiles {
             let client = client.upgrade()?;
             let phase = match client.is_in_trial() {
                 true if is_scoped => Phase::TrialOnDevice,
-                true => Phase::TrialOnCopy,
-                false => Phase::MaybeSwitched,
+                true => Phase::Trial,
+                false => Phase::Pending,
             };
             Some(Upgrade { active: client.active(record), phase, record_bytes_max: client.record_bytes_max() })
         });

@@ -44,7 +44,7 @@ fn within_limit(origin: &Origin, vtable: &RecordVtable, value: Bytes) -> Result<
     Ok(value)
 }
 
-/// Passes the phase of this handle to `choose`, and turns a refusal into an error.
+/// Passes the state of the upgrade to `choose`, and turns a refusal into an error.
 pub(super) fn in_phase(
     origin: &Origin,
     vtable: &RecordVtable,
@@ -52,29 +52,17 @@ pub(super) fn in_phase(
     active: Option<u8>,
     choose: impl FnOnce(Upgrade) -> Result<Choice>,
 ) -> Result<Bytes> {
-    let has_copy = origin.is_client() && origin.records(vtable).local().is_some();
-    let failure = if has_copy { None } else { failed_check(origin, vtable, active)? };
-    // A trial only matters for eventual types, and the copy that stores the write supplies it.
-    let phase = match failure {
-        Some(_) => Phase::FailedCheck,
-        None if has_copy => Phase::MaybeSwitched,
-        None => Phase::Pending,
-    };
-
     let pending = || Error::UpgradePending { record: name.to_owned(), active };
-    match choose(Upgrade { active, phase, record_bytes_max: origin.record_bytes_max() })? {
+    // A trial only matters for eventual types, and the copy that stores the write supplies it.
+    match choose(Upgrade { active, phase: Phase::Pending, record_bytes_max: origin.record_bytes_max() })? {
         Choice::AsWritten(value) | Choice::Converted(value) => Ok(value),
-        Choice::RefuseLoss => Err(failure.unwrap_or_else(pending)),
+        Choice::RefuseLoss => Err(failed_check(origin, vtable)?.unwrap_or_else(pending)),
         Choice::RefuseUntilSwitch => Err(pending()),
     }
 }
 
 /// Returns why a record type cannot switch to the version of this program. Only a node has the details.
-fn failed_check(origin: &Origin, vtable: &RecordVtable, active: Option<u8>) -> Result<Option<Error>> {
-    let uses_into = vtable.versions().any(|it| it.has_own_from && Some(it.version) > active);
-    if !uses_into {
-        return Ok(None);
-    }
+fn failed_check(origin: &Origin, vtable: &RecordVtable) -> Result<Option<Error>> {
     let Some(records) = origin.records(vtable).local() else {
         let has_failed = origin.active(RecordId::failed_check(vtable.name))?.is_some();
         let reason =

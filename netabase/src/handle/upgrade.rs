@@ -10,8 +10,6 @@ impl<S: Schema> Netabase<S> {
     /// Returns what the upgrade to this program adds, converts and erases, and the records that prevent it. Changes nothing.
     ///
     /// It works as soon as this node runs the new program. A change stays in the list after the switch, until all its records are converted.
-    /// For an eventually consistent type, the plan also warns about
-    /// [changes that need a guess](crate::docs::old_apps#changes-that-need-a-guess).
     ///
     /// # Errors
     /// [`Error::InvalidCall`] on a client, and [`Error::NoQuorum`].

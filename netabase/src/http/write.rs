@@ -87,7 +87,7 @@ pub(super) async fn transaction(call: Call, body: Body) -> Result<Json<Value>, P
 }
 
 impl Call {
-    fn record_in(&self, body: Body) -> Result<Value, Problem> {
+    pub(super) fn record_in(&self, body: Body) -> Result<Value, Problem> {
         self.record(&self.record_type, parse(&bytes_of(body)?)?)
     }
 

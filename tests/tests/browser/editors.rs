@@ -151,7 +151,10 @@ async fn an_undo_brings_back_nothing_that_someone_else_has_deleted() -> Result<(
 
     // The other user has not seen that, and also deletes the full stop.
     let edits = vec![TextEdit { range: 3..4, text: String::new() }];
-    records.save_open_text("post", &key, "body", &read.characters, netabase::PageSave { edits, ..Default::default() }).await.map_err(failed)?;
+    records
+        .save_open_text("post", &key, "body", &read.characters, netabase::PageSave { edits, ..Default::default() })
+        .await
+        .map_err(failed)?;
     editor.receive_edits(&[(0..0, "Z")], "Zone[]").await?;
     editor.press(Key::Undo, "Zone[]")?;
     editor.receive_edits(&[(0..0, "Y")], "YZone[]").await?;

@@ -36,7 +36,9 @@ impl Origin {
         #[cfg(feature = "client")]
         if let Some(client) = self.client_without(write.record()) {
             return Box::pin(async move {
-                write.check(client.catalog())?;
+                if let Some(refusal) = basis.failed_check(&write, client.catalog()) {
+                    return Err(refusal.into_error(client.catalog()));
+                }
                 client.write(request, basis, write).await
             });
         }

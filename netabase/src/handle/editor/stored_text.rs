@@ -10,7 +10,9 @@ use crate::error::{Error, Result};
 use crate::eventual::{RecordVersion, TextField, TextRead, TextSave, TextSaved, TextStock};
 use crate::handle::Origin;
 use crate::schema::RecordVtable;
-use crate::schema::merge::{Character, DeletedText, DraftSave, IdentifiedText, SentKeys, TextEdit, line_breaks, value_hash};
+use crate::schema::merge::{
+    Character, DeletedText, DraftSave, IdentifiedText, SentKeys, TextEdit, line_breaks, value_hash,
+};
 use crate::tasks::time;
 
 /// After a failover, the next member may lack the last keys until the previous one has restarted. A client waits this long for them,

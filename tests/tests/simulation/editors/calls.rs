@@ -203,7 +203,13 @@ fn the_rules_judge_the_reads_and_the_saves_of_an_editor() {
         assert!(stranger.read_open_text("letter", &key, "body", Some(&read.characters)).await?.is_none());
         assert!(
             stranger
-                .save_open_text("letter", &key, "body", &read.characters, netabase::PageSave { edits: edits.to_vec(), ..Default::default() })
+                .save_open_text(
+                    "letter",
+                    &key,
+                    "body",
+                    &read.characters,
+                    netabase::PageSave { edits: edits.to_vec(), ..Default::default() }
+                )
                 .await
                 .is_err()
         );
@@ -258,9 +264,23 @@ fn a_repeated_save_of_a_page_counts_once() {
 
         let edits = [TextEdit { range: 1..1, text: "x".into() }];
         let once = page.request_id([7; 16]);
-        once.save_open_text("note", &key, "body", &read.characters, netabase::PageSave { edits: edits.to_vec(), ..Default::default() }).await?;
-        let repeated =
-            once.save_open_text("note", &key, "body", &read.characters, netabase::PageSave { edits: edits.to_vec(), ..Default::default() }).await?;
+        once.save_open_text(
+            "note",
+            &key,
+            "body",
+            &read.characters,
+            netabase::PageSave { edits: edits.to_vec(), ..Default::default() },
+        )
+        .await?;
+        let repeated = once
+            .save_open_text(
+                "note",
+                &key,
+                "body",
+                &read.characters,
+                netabase::PageSave { edits: edits.to_vec(), ..Default::default() },
+            )
+            .await?;
         let read =
             page.read_open_text("note", &key, "body", Some(&repeated.characters)).await?.expect("the note exists");
         assert_eq!(read.text, "axb");

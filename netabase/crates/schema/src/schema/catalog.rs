@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::descriptor::Descriptor;
 use super::fingerprint::Fingerprint;
 use super::ids::{IndexId, RecordId};
-use super::migration::StepDeclaration;
+use super::migration::{FormerSteps, StepDeclaration};
 use super::record::RecordVtable;
 use super::reference::Reference;
 use super::schema_type::Schema;
@@ -39,6 +39,7 @@ struct Inner {
     steps: Vec<StepDeclaration>,
     /// The position of the first step that a new database runs.
     first_seed: Option<usize>,
+    former_steps: FormerSteps,
 }
 
 impl Catalog {
@@ -83,7 +84,14 @@ impl Catalog {
         }
         let descriptor = Descriptor::new(descriptors);
         Ok(Catalog {
-            inner: Arc::new(Inner { records, descriptor, has_types: true, steps: Vec::new(), first_seed: None }),
+            inner: Arc::new(Inner {
+                records,
+                descriptor,
+                has_types: true,
+                steps: Vec::new(),
+                first_seed: None,
+                former_steps: Default::default(),
+            }),
         })
     }
 
@@ -114,6 +122,16 @@ impl Catalog {
         inner.steps = steps;
         inner.first_seed = first_seed;
         Ok(self)
+    }
+
+    #[must_use]
+    pub fn with_former_steps(mut self, former_steps: FormerSteps) -> Catalog {
+        Arc::make_mut(&mut self.inner).former_steps = former_steps;
+        self
+    }
+
+    pub fn former_steps(&self) -> &FormerSteps {
+        &self.inner.former_steps
     }
 
     pub fn steps(&self) -> &[StepDeclaration] {
@@ -186,6 +204,7 @@ impl Catalog {
                 has_types: self.has_types(),
                 steps: Vec::new(),
                 first_seed: None,
+                former_steps: Default::default(),
             }),
         })
     }

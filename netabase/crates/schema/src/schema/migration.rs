@@ -8,6 +8,8 @@
 //! ```
 //! A value that plain bincode cannot read back, such as a `Decimal`, is in JSON instead, under a second id.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -49,6 +51,26 @@ impl StepDeclaration {
 
     fn id_of(name: &str) -> RecordId {
         RecordId(id("step:", name))
+    }
+}
+
+/// The steps that earlier releases of a program have had, each with the step that it has become.
+#[derive(Clone, Debug, Default)]
+pub struct FormerSteps(BTreeMap<RecordId, Option<RecordId>>);
+
+impl FormerSteps {
+    pub fn add(&mut self, name: &str, successor: Option<&StepDeclaration>) {
+        self.0.insert(StepDeclaration::id_of(name), successor.map(StepDeclaration::id));
+    }
+
+    pub fn contains(&self, id: RecordId) -> bool {
+        self.0.contains_key(&id)
+    }
+
+    /// Returns whether a step is among the `done` ones, under any of its names.
+    pub fn is_done(&self, step: &StepDeclaration, done: &BTreeSet<RecordId>) -> bool {
+        let id = step.id();
+        done.contains(&id) || self.0.iter().any(|(former, successor)| *successor == Some(id) && done.contains(former))
     }
 }
 

@@ -94,7 +94,9 @@ pub use self::merge::{
     Counter, IsMerged, Joined, Merge, MergedField, NotMerged, Set, decode_merged, encode_merged, separate,
     with_merged_fields,
 };
-pub use self::migration::{DeclaredIn, RetiredFields, StepDeclaration, retired_values, with_retired_values};
+pub use self::migration::{
+    DeclaredIn, FormerSteps, RetiredFields, StepDeclaration, retired_values, with_retired_values,
+};
 pub use self::moved::{MarkedField, check_moved_fields, with_marked_fields, with_moved_records};
 pub use self::plan::{After, Plan, Totalled};
 pub use self::position::{Placement, Position};

@@ -81,7 +81,8 @@ use crate::schema::ValueVersion;
 /// and update runs it, also in a transaction, a migration step, JSON, HTTP and an import. They then fail with `Error::CheckFailed`.
 ///
 /// - A member checks the writes of its clients again. A device gets such a write back as a refused one.
-/// - The function sees merged fields as empty. Limit those with a write rule.
+/// - The function sees the merged fields as they are after the write, also after each save of an editor. If concurrent changes have
+///   made the record invalid, an editor can still save.
 /// - It is no part of the schema, so you can change it in any release. Stored records stay readable, and an update must make them
 ///   valid. `netabase check-records` lists those that fail.
 /// - It does not run for a conversion, a restored backup or a cleared reference, nor for an eventually consistent write of another node

@@ -18,9 +18,9 @@ mod release;
 mod runner;
 
 pub use self::batch::{StepBatch, StepRecord};
-pub(super) use self::progress::MigrationProgress;
 use self::progress::PendingStep;
 pub use self::progress::{Migration, Settled, Stage, filled_version, pending_steps};
+pub(super) use self::progress::{MigrationProgress, check_step_names};
 pub use self::release::StepRelease;
 pub use self::runner::{Migrator, Step, StepClosure, StepRun};
 use super::upgrade::activate;

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use super::identity::{
     Consistencies, check_names, consistencies, other_consistency, stored_consistencies, with_other_consistency,
 };
+use super::migration::check_step_names;
 use super::recheck::check_records;
 use super::versions::{RoundSource, Versions};
 use crate::Error;
@@ -60,6 +61,7 @@ pub fn bind_schema(
         in_use(catalog, &Versions::founded(founding), stored.as_ref())
     } else {
         versions.check(catalog, round_source, stored.as_ref())?;
+        check_step_names(catalog, &versions)?;
         in_use(catalog, &versions, stored.as_ref())
     };
     check_records(store, catalog, stored.as_ref(), round_source)?;

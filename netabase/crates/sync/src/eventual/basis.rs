@@ -5,7 +5,9 @@ use serde::{Deserialize, Serialize};
 
 use super::local_copy::stored_times;
 use super::row::{CurrentWrite, Generation, HybridTime};
+use crate::command::{Refusal, Write};
 use crate::error::Result;
+use crate::schema::Catalog;
 use crate::schema::ValueVersion;
 use crate::storage::Rows;
 
@@ -27,6 +29,13 @@ pub enum Basis<V = Bytes> {
 }
 
 impl Basis {
+    /// Returns the refusal of a write by the check of this program. An update has only the changes to its merged fields, so its copy
+    /// checks it after it has joined them.
+    pub fn failed_check(&self, write: &Write, catalog: &Catalog) -> Option<Refusal> {
+        let is_whole = !matches!(self, Basis::Stored(_)) || catalog.record(write.record())?.merged.is_none();
+        if is_whole { Refusal::of_check(write, catalog) } else { None }
+    }
+
     /// Returns whether the value of the write was made from a stored one.
     pub(super) fn has_read(&self) -> bool {
         matches!(self, Basis::Stored(_) | Basis::Restore(_))

@@ -10,7 +10,7 @@ use crate::command::Write;
 use crate::error::{Error, Result};
 use crate::handle::import::insert_missing;
 use crate::handle::json::{JsonQuery, JsonRecords, RecordType, invalid};
-use crate::handle::save::{Change, key_is_kept, nothing_to_save, save};
+use crate::handle::save::{Change, Target, key_is_kept, nothing_to_save, save};
 use crate::handle::trash::Trash;
 use crate::handle::undo::{Token, read_with_token, restore, take};
 use crate::handle::{Receipt, RemovedRecord};
@@ -72,6 +72,16 @@ impl JsonRecords {
     /// [`Error::InvalidCall`] if the type is agreed, or if the patch names a merged field. Otherwise those of [`Netabase::move_record`].
     pub async fn move_record(&self, record_type: &str, key: &Value, patch: &Value) -> Result<Option<Receipt>> {
         self.refuse_request_id("move_record")?;
+        self.move_in(self, record_type, key, patch).await
+    }
+
+    pub(in crate::handle::json) async fn move_in(
+        &self,
+        target: &dyn Target,
+        record_type: &str,
+        key: &Value,
+        patch: &Value,
+    ) -> Result<Option<Receipt>> {
         self.origin("move_record")?;
         let record_type = self.record_type(record_type)?;
         let name = record_type.vtable.name;
@@ -90,7 +100,7 @@ impl JsonRecords {
             (new_key, _) if new_key == key => Err(key_is_kept(name)),
             (_, value) => Ok(Change::Move(value)),
         };
-        Ok(save(self, record_type.stored_type(), &key, &change).await?.map(Receipt::local))
+        Ok(save(target, record_type.stored_type(), &key, &change).await?.map(Receipt::local))
     }
 
     /// Removes a record, and returns a token for its undo, as [`Netabase::take_record`] does.

@@ -21,7 +21,14 @@ impl Catalog {
         });
         let records = records.collect();
         Catalog {
-            inner: Arc::new(Inner { records, descriptor, has_types: false, steps: Vec::new(), first_seed: None }),
+            inner: Arc::new(Inner {
+                records,
+                descriptor,
+                has_types: false,
+                steps: Vec::new(),
+                first_seed: None,
+                former_steps: Default::default(),
+            }),
         }
     }
 

@@ -4,7 +4,8 @@
 
 use bytes::Bytes;
 
-use super::{ValueVersion, guess};
+use super::ValueVersion;
+use super::clock::differs_beyond_clock;
 use crate::schema::merge::JoinedFields;
 use crate::schema::outline::Outline;
 use crate::schema::record::RecordVtable;
@@ -91,7 +92,7 @@ impl RecordVtable {
 
         let mut fields = converted.parts().into_iter().zip(again.parts()).zip(shown.parts());
         fields.any(|(((_, converted), (_, again)), (_, shown))| {
-            converted == again && guess::differs_beyond_clock(converted, shown)
+            converted == again && differs_beyond_clock(converted, shown)
         })
     }
 

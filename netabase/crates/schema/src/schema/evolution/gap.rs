@@ -32,7 +32,15 @@ impl VersionGap {
     }
 
     pub fn check_removal(&self, plan: &Plan) -> Result<(), String> {
-        self.check(plan, |_| true)
+        self.check(plan, |_| true)?;
+        if self.has_own_from && plan.indexes().next().is_some() {
+            return Err(format!(
+                "version {} has a hand-written `From`, so the fields of this query may have values that `into` has made up: \
+                 remove the records by their keys, or update this program",
+                self.later
+            ));
+        }
+        Ok(())
     }
 
     fn check(&self, plan: &Plan, counts: impl Fn(&LostIndex) -> bool) -> Result<(), String> {
@@ -57,12 +65,10 @@ impl RecordVtable {
     pub fn gap(&self, reader: u8, written: u8, active: u8) -> Option<VersionGap> {
         let ours = self.at(reader)?;
         let later = self.at(written.max(active)).filter(|later| later.version > reader)?;
-        let dropped = (later.format)().ok()?.dropped_sources.get_or_init(|| later.dropped_sources());
 
         let lost = ours.indexes.iter().chain(ours.filters).filter_map(|vtable| {
             let index = IndexId::named(vtable.name);
-            let by_from = dropped.iter().find(|it| it.version == reader && it.index == index).map(|it| it.field);
-            let field = ours.retired_source(index, later).or(by_from)?.to_owned();
+            let field = ours.retired_source(index, later)?.to_owned();
             let is_gone = written > reader && ours.retired_source(index, self.at(written)?).is_some();
             Some(LostIndex { index, field, is_certain: is_gone && !vtable.is_computed })
         });

@@ -10,7 +10,7 @@
 //!                                               └─────────────────────────┘
 //! ```
 //! Read these three files first. `convert.rs` has their conversions, and `gap.rs` refuses old queries on dropped fields.
-//! `guess/` infers what an edit has meant, and is frozen.
+//! `unseen.rs` and `three_way.rs` find the stored parts that a write keeps.
 //!
 //! # Terms
 //! - The *active* version is the one that all nodes read. The *switch* raises it, once all nodes run the new program.
@@ -25,18 +25,19 @@
 //! - An agreed record is only written in the active version.
 //! - A stored part survives a write only if keeping it does not change what the writer reads back.
 
+mod clock;
 mod completion;
 mod convert;
 mod gap;
-mod guess;
 mod reading;
+mod sight;
+mod three_way;
+mod unseen;
 mod version;
 mod writing;
 
 pub use self::completion::{Incomplete, Writer, complete, complete_update, repeat_edit};
 pub use self::gap::VersionGap;
-pub(super) use self::guess::DroppedSource;
-pub use self::guess::guess_warnings;
 pub use self::reading::{for_reader, invisible_in, raise_to_active};
 pub use self::version::ValueVersion;
 pub use self::writing::{Choice, Phase, Upgrade, encode_for_writing, encode_without_loss, for_writing};

@@ -3,25 +3,22 @@
 //! A write in the active version or an earlier one passes as it is. Before the switch, a new program writes a later version. Its
 //! record then has one of these forms in the active version:
 //! - *Exact*: its new fields have their defaults, or `into` followed by `From` gives the same record. A retired field keeps its value.
-//! - *Lossy*: `into` drops something, as when it turns 1,050 cents into 10 euros.
-//! - *None*: it has a new variant, a field with `since` differs from its default, or its `From` has no `into`.
+//! - *None*: it has a new variant, a field with `since` differs from its default, its `From` has no `into`, or that drops something,
+//!   as when it turns 1,050 cents into 10 euros.
 //!
-//! Each cell names the version that is stored. Copies have no agreed types.
+//! Each cell names the version that is stored.
 //!
-//! | Phase | Exact | Lossy | None, eventual type | None, agreed type |
-//! | --- | --- | --- | --- | --- |
-//! | `Pending` | active | active | new | refused |
-//! | `Trial` | active | active | refused | refused |
-//! | `FailedCheck` | active | refused | new | refused |
-//! | `MaybeSwitched` | active | new | new | |
-//! | `TrialOnCopy` | active | refused | refused | |
+//! | Phase | Exact | None, eventual type | None, agreed type |
+//! | --- | --- | --- | --- |
+//! | `Pending` | active | new | refused |
+//! | `Trial` | active | refused | refused |
 //!
 //! Old nodes pass an eventual record of the new version on, and read it after their upgrade.
 
 use bytes::Bytes;
 
 use super::ValueVersion;
-use super::guess::drops_present_time;
+use super::clock::drops_present_time;
 use crate::error::Result;
 use crate::schema::{Record, RecordVtable};
 
@@ -38,17 +35,11 @@ pub struct Upgrade {
 /// Why the version of a program is not active.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// The switch follows as soon as all nodes run the new program.
+    /// The switch follows as soon as all nodes run the new program. A client with a copy may have missed it.
     Pending,
     /// The switch waits for an operator. If the old program returns, it must find every record.
     Trial,
-    /// Stored records have failed the check of the new version, so the old one stays for an unknown time.
-    FailedCheck,
-    /// The handle is a client with a copy, which can be offline long after the switch.
-    MaybeSwitched,
-    /// Like `MaybeSwitched`, but the cluster was in a trial at the last contact. For full copies only.
-    TrialOnCopy,
-    /// A device keeps a write until its node accepts the version, so this counts as `MaybeSwitched`. It counts as `TrialOnCopy`
+    /// A device keeps a write until its node accepts the version, so this counts as `Pending`. It counts as `Trial`
     /// for a type with retired fields, since the new version would drop them.
     TrialOnDevice,
 }
@@ -89,26 +80,19 @@ pub fn encode_for_writing<R: Record>(record: &R, upgrade: Upgrade) -> Result<Cho
 
 /// Applies the table at the top of this file.
 fn choose(vtable: &RecordVtable, written: Bytes, in_active: Option<Bytes>, upgrade: Upgrade) -> Choice {
-    let phase = match upgrade.phase {
-        Phase::TrialOnDevice if vtable.has_retired_fields => Phase::TrialOnCopy,
-        Phase::TrialOnDevice => Phase::MaybeSwitched,
-        phase => phase,
+    let is_trial = match upgrade.phase {
+        Phase::Pending => false,
+        Phase::Trial => true,
+        Phase::TrialOnDevice => vtable.has_retired_fields,
     };
 
     // An eventual record that is too large in the active version may still fit in the new one.
     let is_usable = |form: &Bytes| !vtable.eventual || vtable.plain(form).len() <= upgrade.record_bytes_max;
-    let Some(in_active) = in_active.filter(is_usable) else {
-        let is_trial = matches!(phase, Phase::Trial | Phase::TrialOnCopy);
-        return if vtable.eventual && !is_trial { Choice::AsWritten(written) } else { Choice::RefuseUntilSwitch };
-    };
-
-    let accepts_loss = matches!(phase, Phase::Pending | Phase::Trial);
-    if accepts_loss || !has_lost_values(vtable, &written, &in_active) {
-        Choice::Converted(in_active)
-    } else if phase == Phase::MaybeSwitched {
-        Choice::AsWritten(written)
-    } else {
-        Choice::RefuseLoss
+    match in_active.filter(is_usable) {
+        Some(in_active) if !has_lost_values(vtable, &written, &in_active) => Choice::Converted(in_active),
+        _ if vtable.eventual && !is_trial => Choice::AsWritten(written),
+        Some(_) => Choice::RefuseLoss,
+        None => Choice::RefuseUntilSwitch,
     }
 }
 

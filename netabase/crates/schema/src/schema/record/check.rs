@@ -7,6 +7,8 @@ use std::convert::Infallible;
 use std::fmt::Display;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use bytes::Bytes;
+
 use super::{Record, RecordVtable};
 use crate::error::Error;
 
@@ -53,9 +55,7 @@ impl RecordVtable {
     /// Returns why the check refuses a stored value of any version. One that this program cannot decode is left to the write.
     pub fn failed_check(&self, value: &[u8]) -> Option<String> {
         let check = self.check?;
-        // A write has only the changes to its merged fields, so the check gets them empty.
-        let value = self.decodable(self.plain(value))?;
-        let verdict = catch_unwind(AssertUnwindSafe(|| check(&value)));
+        let verdict = catch_unwind(AssertUnwindSafe(|| check(value)));
 
         let mut reason =
             verdict.unwrap_or_else(|_| Err("its check has panicked: correct that function".to_owned())).err()?;
@@ -64,7 +64,12 @@ impl RecordVtable {
         Some(reason)
     }
 
-    /// The same as an error.
+    /// The same for a change to only the merged fields. Concurrent ones may have made the record invalid, and each key must still count.
+    pub fn newly_failed_check(&self, before: Option<&Bytes>, value: &[u8]) -> Option<String> {
+        self.failed_check(value).filter(|_| before.is_none_or(|before| self.failed_check(before).is_none()))
+    }
+
+    /// Returns the result of `failed_check` as an error.
     pub fn check_value(&self, value: &[u8]) -> Result<(), Error> {
         match self.failed_check(value) {
             Some(reason) => Err(Error::CheckFailed { record: self.name.to_owned(), reason }),

@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{FieldNotes, computed};
 use crate::schema::codec::{CodecError, Encoding, Gap};
-use crate::schema::evolution::DroppedSource;
 use crate::schema::ids::IndexId;
 use crate::schema::index::IndexKeys;
 use crate::schema::outline::Outline;
@@ -59,7 +58,6 @@ pub struct ValueFormat {
     pub(super) read: Read,
     /// The keys that can be read without decoding a value, from their first use on.
     pub(in crate::schema) plain_fields: OnceLock<Vec<(IndexId, PlainField)>>,
-    pub(in crate::schema) dropped_sources: OnceLock<Vec<DroppedSource>>,
 }
 
 pub(super) type Read<R = Box<dyn AnyRecord>> = fn(Encoding, &[Gap], &[u8]) -> Result<R, String>;
@@ -114,7 +112,6 @@ impl ValueFormat {
             field_aliases: Vec::new(),
             read: serde.read,
             plain_fields: OnceLock::new(),
-            dropped_sources: OnceLock::new(),
         };
         // A type that those releases accept may have stored records, so it stays in bincode.
         let released = serde.trace(Mode::Released).map(|traced| traced.shape);

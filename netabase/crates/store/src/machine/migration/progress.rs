@@ -48,6 +48,10 @@ pub(super) struct PendingStep {
 }
 
 impl MigrationProgress {
+    fn pending<'c>(&self, catalog: &'c Catalog) -> Vec<&'c StepDeclaration> {
+        catalog.steps().iter().filter(|step| !catalog.former_steps().is_done(step, &self.done)).collect()
+    }
+
     pub(in crate::machine) fn encode(&self) -> Bytes {
         let mut row = codec::encode(&(MARKER, VERSION, self)).expect("plain data always encodes");
         if !self.settled_versions.is_empty() {
@@ -99,7 +103,24 @@ impl Migration {
 
 /// Returns the steps of a program that are not done, in their order.
 pub fn pending_steps<'c>(catalog: &'c Catalog, versions: &Versions) -> Vec<&'c StepDeclaration> {
-    catalog.steps().iter().filter(|step| !versions.migration_progress().done.contains(&step.id())).collect()
+    versions.migration_progress().pending(catalog)
+}
+
+/// Fails if the program lacks a finished step, and has a pending one. That may be the same step, which must not run again.
+pub(in crate::machine) fn check_step_names(catalog: &Catalog, versions: &Versions) -> Result<(), Error> {
+    let Some(StepDeclaration { name, .. }) = pending_steps(catalog, versions).first() else { return Ok(()) };
+    let is_named = |id: RecordId| catalog.former_steps().contains(id) || catalog.steps().iter().any(|it| it.id() == id);
+    let lacking = versions.migration_progress().done.iter().filter(|id| !is_named(**id)).count();
+    if lacking == 0 {
+        return Ok(());
+    }
+
+    let reason = format!(
+        "this program has the new step `{name}`, and lacks {lacking} that this database has finished. If you have renamed a step, \
+         add `.renamed_from(\"its old name\")` after it. For each step that you have deleted, add `.deleted(\"its name\")`. No \
+         record was changed"
+    );
+    Err(Error::Configuration { option: "migrations", reason })
 }
 
 /// Returns the version in which steps have last filled this type, or are filling it. A program with an earlier one may lack those fields.
@@ -124,11 +145,11 @@ impl Settled {
         let Some(newest) = catalog.record(record).filter(|it| !it.eventual) else { return Ok(Settled::InRound(0)) };
         let row = rows.get(layout::MIGRATION_KEY)?;
         let progress = row.as_deref().map(MigrationProgress::decode).transpose()?.unwrap_or_default();
-        if progress.running.is_some_and(|migration| migration.paused.contains(&record)) {
+        if progress.running.as_ref().is_some_and(|migration| migration.paused.contains(&record)) {
             return Ok(Settled::NotYet);
         }
 
-        let pending = Vec::from_iter(catalog.steps().iter().filter(|step| !progress.done.contains(&step.id())));
+        let pending = progress.pending(catalog);
         if !pending.is_empty() {
             let is_rising = rows.versions_of(record)?.is_none_or(|(_, active)| active < newest.version);
             // An earlier release may have added a field, and a closure does not show to which types it writes.
@@ -177,8 +198,9 @@ impl Stage {
         if is_switched && begun == ours { Stage::Running } else { Stage::BeforeSwitch }
     }
 
-    /// Fails if the steps of this program wait for a switch that the last check has refused.
+    /// Fails if the steps of this program wait for a switch that their names or the last check prevent.
     pub fn check_not_blocked(catalog: &Catalog, versions: &Versions) -> Result<(), Error> {
+        check_step_names(catalog, versions)?;
         let Some(preparation) = versions.preparation() else { return Ok(()) };
         let Some(Violations { name, reason, .. }) = preparation.violations.first() else { return Ok(()) };
         if Stage::of(catalog, versions) != Stage::BeforeSwitch {

@@ -1,6 +1,6 @@
 //! Finds the upgrade that is due: the new versions with their new constraints, and the retired types.
 
-use crate::machine::migration::Stage;
+use crate::machine::migration::{Stage, check_step_names};
 use crate::machine::versions::{StoredVersions, Versions};
 use crate::schema::{Catalog, IndexId, IndexVtable, RecordId, RecordVtable};
 use crate::storage::{Constraint, RisingType, UpgradePlan};
@@ -52,7 +52,8 @@ impl Programs for DifferentPrograms {
 pub fn upgrade_plan(catalog: &Catalog, programs: &dyn Programs, versions: &Versions) -> Option<UpgradePlan> {
     let has_steps = match Stage::of(catalog, versions) {
         Stage::Finished => false,
-        Stage::BeforeSwitch => true,
+        // The start of a node could not detect this if its log was still ahead of its records.
+        Stage::BeforeSwitch => check_step_names(catalog, versions).is_ok().then_some(true)?,
         Stage::Running | Stage::LacksStep(_) => return None,
     };
 

@@ -8,7 +8,6 @@ use crate::Error;
 use crate::machine::migration::pending_steps;
 use crate::machine::versions::Versions;
 use crate::machine::write_rules::WriteRules;
-use crate::schema::evolution::guess_warnings;
 use crate::schema::{Catalog, Effects, Plan, RecordId};
 use crate::storage::{RisingType, Rows, RowsExt, View, layout};
 
@@ -29,7 +28,7 @@ pub struct PlannedChange {
     pub records: u64,
     /// The new fields, variants and indexes.
     pub added: Vec<String>,
-    /// The values that get another name, type or encoding, and the pending migration steps for these records with their progress. Also a warning for each change after which the edits of old apps need a guess.
+    /// The values that get another name, type or encoding, and the pending migration steps for these records with their progress.
     pub converted: Vec<String>,
     /// The values and indexes that are gone after the upgrade.
     pub erased: Vec<String>,
@@ -54,17 +53,13 @@ pub fn planned_changes(view: &View, catalog: &Catalog, record_bytes_max: usize) 
         let mut steps = pending_steps(catalog, &versions);
         steps.retain(|step| step.source() == Some(record));
 
-        let Effects { added, mut converted, erased } = match (from, to) {
+        let Effects { added, converted, erased } = match (from, to) {
             _ if from == to && steps.is_empty() => continue,
             _ if from == to => Effects::default(),
             (None, _) => Effects { added: vec!["the record type".to_owned()], ..Effects::default() },
             (_, None) => Effects { erased: vec!["all its records".to_owned()], ..Effects::default() },
             (Some(from), _) => descriptor.effects_after(from),
         };
-        // Released tools decode this struct, so the warnings cannot have a field of their own.
-        for warning in guess_warnings(vtable, from.unwrap_or(vtable.version)) {
-            converted.push(format!("the edits of old apps by a guess. WARNING: {warning}"));
-        }
 
         let mut change = PlannedChange {
             name: descriptor.name.clone(),

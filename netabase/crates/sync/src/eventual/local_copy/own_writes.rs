@@ -25,7 +25,7 @@ use crate::storage::as_written;
 
 /// Applies a write of this node.
 pub(super) fn write(parts: &mut Parts<'_>, user: &User, basis: &Basis, write: &Write) -> Result<Outcome> {
-    if let Some(refusal) = Refusal::of_check(write, parts.draft.program().catalog()) {
+    if let Some(refusal) = basis.failed_check(write, parts.draft.program().catalog()) {
         // The message may quote a stored field that an older client lacks, so the rules come first.
         let is_allowed = user.may_write(&parts.draft, write)?;
         return Ok(Err(if is_allowed { refusal } else { Refusal::NotAllowed { record: write.record() } }));

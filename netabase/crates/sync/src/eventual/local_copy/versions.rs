@@ -15,7 +15,7 @@ pub(super) use self::convert::{
 };
 pub(super) use self::corrected::reset_corrected_conversions;
 pub(super) use self::old_edits::{
-    completed_value, completion, completion_of_removed, name_program, times_of_whole_restore,
+    completed_value, completion, completion_of_removed, hand_over_conflict, name_program, times_of_whole_restore,
 };
 pub use self::pending_versions::reset_pending_versions;
 pub(super) use self::removed_values::{erase_removed_values, keeps_removed_values, note_removed_value, removed_value};

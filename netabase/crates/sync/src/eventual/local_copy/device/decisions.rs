@@ -142,7 +142,8 @@ fn discarded_contributions<'r>(sent: &'r [Row], slots: &[Slot]) -> Vec<&'r Row> 
         let (author, sequence) = row.position();
         let mut removals = own.wanted_removals().filter(|removal| removal.field_times.returned_at() >= returned_at);
         let contribution = row.content.contribution();
-        contribution.is_some_and(|it| !removals.any(|removal| removal.has_seen_contribution(author, sequence, it.generation)))
+        contribution
+            .is_some_and(|it| !removals.any(|removal| removal.has_seen_contribution(author, sequence, it.generation)))
     };
 
     let discarded = sent.iter().zip(slots).filter(|(_, slot)| matches!(slot, Slot::Empty));

@@ -304,17 +304,19 @@ pub(in crate::eventual::local_copy) fn change_program(
         return Ok(false);
     }
 
-    row.content = match (with_fields_of(draft, record, content, &replaced), content.generation()) {
-        (Some(Ok(value)), Some(generation)) => Content::PlainFields { generation, value },
-        (Some(Ok(value)), None) => Content::Record(value),
-        // Only a hand-written `From` leads to a conflict, and its records have no merged fields.
-        (Some(Err(reason)), None) => {
-            let reason = reason.to_string();
-            hand_over_value(draft, record, key, content.value().cloned(), WriteRefusal::Invalid { reason })?;
+    let value = match with_fields_of(draft, record, content, &replaced) {
+        Some(Ok(value)) => value,
+        Some(Err(reason)) => {
+            let refused = content.value().and_then(|plain| draft.program().with_merged_fields(record, plain));
+            hand_over_value(draft, record, key, refused, WriteRefusal::Invalid { reason: reason.to_string() })?;
             row.timestamp.time = UNDONE;
-            Content::Record(replaced.written)
+            replaced.written
         }
-        _ => return Ok(false),
+        None => return Ok(false),
+    };
+    row.content = match row.content.generation() {
+        Some(generation) => Content::PlainFields { generation, value },
+        None => Content::Record(value),
     };
     Ok(true)
 }

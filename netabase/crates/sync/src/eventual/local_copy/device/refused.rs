@@ -43,10 +43,7 @@ pub(in crate::eventual) fn to_store_again(rows: &dyn Rows, catalog: &Catalog, re
         return Ok(refused);
     }
 
-    let shown = match with_current_fields(vtable, shown, &stored) {
-        Ok(merged) | Err(Incomplete::Conflict { merged, .. }) => merged,
-        Err(_) => shown.clone(),
-    };
+    let shown = with_current_fields(vtable, shown, &stored).unwrap_or_else(|_| shown.clone());
     let shown = with_unedited_fields(rows, vtable, &refused, &shown, &stored)?.unwrap_or(shown);
     let joined = vtable.merged.map(|fields| with_later_changes(rows, fields, &refused, &shown)).transpose()?;
     Ok(Refused { value: joined.flatten().or(Some(shown)), ..refused })
@@ -88,8 +85,8 @@ pub(in crate::eventual::local_copy) fn hand_over(
     Ok(bytes + keep(parts, id, record, key)?)
 }
 
-/// Does the same for a value without merged fields.
-pub(super) fn hand_over_value(
+/// Does the same for a value, without keeping its contributions.
+pub(in crate::eventual::local_copy) fn hand_over_value(
     draft: &mut CopyDraft<'_>,
     record: RecordId,
     key: &Bytes,

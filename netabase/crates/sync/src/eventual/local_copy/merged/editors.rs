@@ -80,6 +80,12 @@ pub(crate) fn save_text(
     };
 
     let before = version_of(&open.stored, generation);
-    let after = open.store(parts, user, author, changes, check_version)?;
+    let vtable = parts.draft.program().catalog().record(record);
+    let stored = open.stored.clone();
+    let check = |value: &Bytes| match vtable.and_then(|vtable| vtable.newly_failed_check(Some(&stored), value)) {
+        Some(reason) => Err(Refusal::CheckFailed { record, reason }),
+        None => check_version(value),
+    };
+    let after = open.store(parts, user, author, changes, check)?;
     Ok(after.map(|after| TextSaved::Stored { first, before, after: version_of(&after, generation), text_hash }))
 }

@@ -114,6 +114,9 @@ pub(crate) fn write_merged(
     if !user.may_change(draft, (record, &key), before.as_ref(), Some(&value)) {
         return Ok(Err(Refusal::NotAllowed { record }));
     }
+    if let Some(reason) = draft.program().catalog().record(record).and_then(|vtable| vtable.failed_check(&value)) {
+        return Ok(Err(Refusal::CheckFailed { record, reason }));
+    }
     let (changes, outcome) = draft.changes_of(&Write::Put { record, value })?;
     let Some(after) = changes.change.as_ref().and_then(|change| change.after.as_ref()) else { return Ok(outcome) };
 

@@ -13,7 +13,7 @@ use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::precedence::Precedence;
 use crate::eventual::local_copy::program::Program;
 use crate::eventual::local_copy::scopes::CopyRole;
-use crate::eventual::local_copy::versions::{completion, completion_of_removed, count_unread};
+use crate::eventual::local_copy::versions::{completion, completion_of_removed, count_unread, hand_over_conflict};
 use crate::eventual::local_copy::writes::Writes;
 use crate::eventual::row::{Content, CurrentWrite, Row, Vector};
 use crate::schema::RecordId;
@@ -61,6 +61,9 @@ pub(crate) fn merge_row(parts: &mut Parts<'_>, row: &Row) -> Result<RowOutcome> 
     if let Some(stored) = &replaced {
         note_return(draft, writes, row, stored)?;
         let precedence = Precedence::of(draft, writes, row, stored, &[])?;
+        if precedence == Precedence::ByField && writes.scopes().role() != CopyRole::Device {
+            hand_over_conflict(draft, row, stored)?;
+        }
         let joint = precedence.joint_write(draft, writes, row, stored)?;
         if precedence == Precedence::Received
             && let Some(completion) = completion_of_removed(draft, writes, joint.as_ref().unwrap_or(row))?

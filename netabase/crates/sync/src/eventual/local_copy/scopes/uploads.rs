@@ -231,9 +231,8 @@ fn accept(
     } else if !is_allowed() {
         return Err(WriteRefusal::NotAllowed.into());
     }
-    // The check sees no merged fields, so a change of only those passes.
-    if accepted.write.is_some()
-        && let Some((vtable, value)) = program.catalog().record(record).zip(after.value.as_ref())
+    if let Some((vtable, value)) = program.catalog().record(record).zip(after.value.as_ref())
+        && (accepted.write.is_some() || vtable.newly_failed_check(before.as_ref(), value).is_some())
     {
         vtable.check_value(value).map_err(invalid)?;
     }

@@ -27,11 +27,8 @@ use crate::eventual::local_copy::stored::{STEP_BYTES, damaged, next_rows, stored
 use crate::eventual::local_copy::writes::Writes;
 use crate::eventual::row::{Content, Row};
 use crate::machine::Versions;
-use crate::schema::evolution::guess_warnings;
 use crate::schema::{Catalog, RecordId};
 use crate::storage::{Rows, WriteSet, layout as store_layout};
-
-const LOG_TARGET: &str = "netabase::eventual::local_copy::convert";
 
 /// The work that a start must do.
 pub(crate) struct Conversion {
@@ -41,7 +38,7 @@ pub(crate) struct Conversion {
 }
 
 impl Conversion {
-    /// Finds the record types whose stored version is not the one of this program. Logs the changes that need a guess.
+    /// Finds the record types whose stored version is not the one of this program.
     pub(crate) fn plan(rows: &dyn Rows, catalog: &Catalog, stored: &Versions) -> Result<Self> {
         let before = stored.stored();
         let newest: BTreeMap<RecordId, (u8, u8)> =
@@ -50,11 +47,6 @@ impl Conversion {
         changed.retain(|record| before.get(record) != newest.get(record));
 
         for (record, vtable) in catalog.records() {
-            let oldest = before.get(&record).map_or(vtable.version, |(oldest, _)| *oldest);
-            for warning in guess_warnings(vtable, oldest) {
-                tracing::warn!(target: LOG_TARGET, record = vtable.name, "{warning}");
-            }
-
             // The program may have got the variant or the field that it lacked, without a new version.
             let has_untraced = vtable.versions().any(|known| known.untraced_type().is_some());
             let unread = rows.get(&layout::unread_key(record))?;

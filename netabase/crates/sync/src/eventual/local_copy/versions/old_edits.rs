@@ -13,8 +13,10 @@ use bytes::Bytes;
 
 use super::removed_value;
 use crate::error::Result;
-use crate::eventual::field_times::FieldTimes;
+use crate::eventual::WriteRefusal;
+use crate::eventual::field_times::{FieldId, FieldTimes};
 use crate::eventual::local_copy::device::later_writes::LaterWrite;
+use crate::eventual::local_copy::device::refused::hand_over_value;
 use crate::eventual::local_copy::device::subscription::is_unsent;
 use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::program::Program;
@@ -23,7 +25,7 @@ use crate::eventual::local_copy::scopes::CopyRole;
 use crate::eventual::local_copy::stored::stored_times;
 use crate::eventual::local_copy::writes::Writes;
 use crate::eventual::row::{Content, CurrentWrite, HybridTime, Row};
-use crate::schema::evolution::{self, Writer};
+use crate::schema::evolution::{self, Incomplete, Writer};
 use crate::schema::{RecordId, ValueVersion};
 use crate::storage::version_gap;
 
@@ -35,7 +37,7 @@ pub(crate) fn may_edit_forms(draft: &CopyDraft<'_>, role: CopyRole, record: Reco
     Ok(match role {
         CopyRole::Device => true,
         CopyRole::Member => false,
-        // An edit can conflict with a hand-written `into`, and only a device can hand a write back to its app.
+        // Any edit can conflict with a hand-written `into`, and only a device gets its write back.
         CopyRole::Peer => !version_gap(draft.rows(), record, vtable)?.has_own_from,
     })
 }
@@ -136,6 +138,35 @@ fn completed_row(program: &Program, writes: &Writes, mut edit: Row, stored: &Byt
     Some(edit)
 }
 
+/// Lists a received edit as a refused write of this node if it has changed a part that `completed_value` leaves as it is stored.
+pub(crate) fn hand_over_conflict(draft: &mut CopyDraft<'_>, edit: &Row, stored: &CurrentWrite) -> Result<()> {
+    let Row { record, ref key, .. } = *edit;
+    let program = draft.program();
+    let Some((times, edited)) = edit.field_times.as_ref().filter(|it| it.program().is_some()).zip(edit.content.value())
+    else {
+        return Ok(());
+    };
+    let content = read_content(draft.rows(), record, key, stored)?;
+    let completed = content.value().and_then(|stored| complete(program, record, edited, times, stored));
+    let Some((written, Err(Incomplete::Conflict { without_conflicts, reason }))) = completed else { return Ok(()) };
+
+    let stored_times = stored.times(stored_times(draft.rows(), stored.position())?);
+    let is_lost = match program.separate_fields(record) {
+        Some(fields) => {
+            let version = ValueVersion::of(&written).number();
+            let left =
+                version.and_then(|version| program.catalog().record(record)?.in_version(&without_conflicts, version));
+            let undone = left.and_then(|left| (fields.changed)(&written, &left).ok()).unwrap_or_default();
+            undone.into_iter().any(|field| times.wins(FieldId::named(fields.names[field]), &stored_times))
+        }
+        None => edit.rank() > stored.rank(),
+    };
+    if is_lost {
+        hand_over_value(draft, record, key, Some(written), WriteRefusal::Invalid { reason })?;
+    }
+    Ok(())
+}
+
 /// Returns the plain fields of an edit with those of `stored` that its program lacks. `None` if it stays as it is.
 pub(crate) fn completed_value(
     program: &Program,
@@ -144,6 +175,29 @@ pub(crate) fn completed_value(
     times: &FieldTimes,
     stored: &Bytes,
 ) -> Option<Bytes> {
+    let vtable = program.catalog().record(record)?;
+    match complete(program, record, edited, times, stored)? {
+        (written, Ok(complete) | Err(Incomplete::Conflict { without_conflicts: complete, .. })) => {
+            (complete != written).then(|| complete.slice_ref(vtable.plain(&complete)))
+        }
+        (_, Err(reason)) => {
+            tracing::warn!(
+                target: LOG_TARGET,
+                record = vtable.name, %reason, "the edit of an old copy cannot keep the newer fields: the later write wins"
+            );
+            None
+        }
+    }
+}
+
+/// Returns the edited value with empty merged fields, and its completion. `None` if its program lacks nothing of `stored`.
+fn complete(
+    program: &Program,
+    record: RecordId,
+    edited: &Bytes,
+    times: &FieldTimes,
+    stored: &Bytes,
+) -> Option<(Bytes, Result<Bytes, Incomplete>)> {
     // Version 2 may have completed the edit of version 1. Then only the fields of version 3 are missing.
     let version = times.program()?.max(ValueVersion::of(edited).number()?);
     if ValueVersion::of(stored) <= version || program.needs_other_program(record, Some(stored)) {
@@ -153,14 +207,7 @@ pub(crate) fn completed_value(
     let vtable = program.catalog().record(record)?;
     let written = program.with_merged_fields(record, edited)?;
     let stored = program.with_merged_fields(record, stored)?;
-    match evolution::complete(vtable, &written, &stored, Writer::OlderProgram(version), program.record_bytes_max()) {
-        Ok(complete) => (complete != written).then(|| complete.slice_ref(vtable.plain(&complete))),
-        Err(reason) => {
-            tracing::warn!(
-                target: LOG_TARGET,
-                record = vtable.name, %reason, "the edit of an old copy cannot keep the newer fields: the later write wins"
-            );
-            None
-        }
-    }
+    let writer = Writer::OlderProgram(version);
+    let completed = evolution::complete(vtable, &written, &stored, writer, program.record_bytes_max());
+    Some((written, completed))
 }

@@ -16,7 +16,7 @@ const DEADLINE_DAYS: i128 = 366;
 const EPOCH_DAYS: [i128; 3] = [0, 719_163, 2_440_588];
 
 /// Returns whether a record shows the present time in a part that its `earlier` version does not store.
-pub(in crate::schema::evolution) fn drops_present_time<R: Record, E: Record>(record: &R, earlier: &E) -> bool {
+pub(super) fn drops_present_time<R: Record, E: Record>(record: &R, earlier: &E) -> bool {
     // A date is a text in JSON, whatever it is in bincode.
     let (Ok(whole), Ok(stored), Ok(format)) =
         (record.outline(Encoding::Json), earlier.outline(Encoding::Json), E::__format())
@@ -51,8 +51,25 @@ fn has_present_time(value: &Outline) -> bool {
     has_time_of(value, 0)
 }
 
+/// Returns whether two values differ in a part that does not look like the present time.
+pub(super) fn differs_beyond_clock(ours: &Outline, theirs: &Outline) -> bool {
+    if ours == theirs {
+        return false;
+    }
+
+    // A time may have several numbers, such as seconds and nanoseconds.
+    let is_time_type = matches!(ours, Outline::Struct("SystemTime" | "Duration", _) | Outline::Tuple(_));
+    if is_time_type && has_nearby_time(ours) {
+        return false;
+    }
+    match &ours.paired_parts(theirs)[..] {
+        [] => !has_nearby_time(ours),
+        pairs => pairs.iter().any(|(ours, theirs)| differs_beyond_clock(ours, theirs)),
+    }
+}
+
 /// Also recognizes a default such as "30 days ago".
-pub(super) fn has_nearby_time(value: &Outline) -> bool {
+fn has_nearby_time(value: &Outline) -> bool {
     has_present_time(value) || has_time_of(value, DEADLINE_DAYS)
 }
 
