@@ -75,7 +75,7 @@ pub struct RecordFacts {
 impl RecordFacts {
     /// Returns those of the current write to a key, for a program with this version of the record type.
     pub(super) fn of(rows: &dyn Rows, write: CurrentWrite, version: u8) -> Result<RecordFacts> {
-        let changed_at = write.times(stored_times(rows, write.position())?).last();
+        let changed_at = write.times(stored_times(rows, &write)?).last();
         Ok(RecordFacts {
             identity: RecordIdentity { version, generation: write.generation, changed_at },
             later_fields: write.original.filter(|written| ValueVersion::of(written) > version),

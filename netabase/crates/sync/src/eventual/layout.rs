@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! timestamp    [0x09][RecordId BE4][key]             -> [timestamp][sequence BE8]   also of removed records
+//!                                                       [0xff][codec(its field times, as bytes)]   not from 0.1.x
 //!                                                       [generation]                only with merged fields
 //!                                                       [0 | 1: has a generation][value as it was written]
 //!                                                                                   if the record has another value, or
@@ -16,7 +17,8 @@
 //! finish       [0x12]                                -> codec(Finish)               the session that is being finished
 //! request      [0x13][request id 16]                 -> [milliseconds BE8][round BE8][1: the record existed before]
 //!                                                       [RecordId BE4][1: a removal][codec(CallHashes), if it has one]
-//! field times  [0x14][writer BE8][sequence BE8]      -> codec(FieldTimes)           unless the write has set all fields
+//! field times  [0x14][writer BE8][sequence BE8]      -> codec(FieldTimes)           only from 0.1.x
+//! has times    [0x14]                                -> []                          a write with field times was stored
 //! returned     [0x15][RecordId BE4][key]             -> [milliseconds BE8][round BE8]   may lack contributions
 //! fold         [0x16][RecordId BE4][key]             -> [checksum 8][codec(Fold)]   of all contributions to the record
 //! relay        [0x17][RecordId BE4][key][author BE8] -> [writer BE8][sequence BE8]  the write of a relayed contribution
@@ -89,10 +91,16 @@ pub(super) fn split_timestamp_key(row_key: &Bytes) -> Option<(RecordId, Bytes)> 
     Some((RecordId(u32::from_be_bytes(*record)), row_key.slice(5..)))
 }
 
+/// No time of a generation begins with this byte.
+const TIMES_MARK: u8 = 0xff;
+
 pub(super) fn timestamp_value(write: &CurrentWrite) -> Bytes {
-    let mut row = BytesMut::with_capacity(24);
+    let mut row = BytesMut::with_capacity(26);
     put_timestamp(&mut row, write.timestamp);
     row.put_u64(write.sequence);
+    if let Some(times) = &write.encoded_times {
+        row.put_slice(&codec::encode(&(TIMES_MARK, times)).expect("plain data always encodes"));
+    }
     if write.generation.is_some() || write.original.is_some() {
         put_timestamp(&mut row, write.generation.unwrap_or_default());
     }
@@ -106,8 +114,15 @@ pub(super) fn timestamp_value(write: &CurrentWrite) -> Bytes {
 /// Returns the write. Its value shares the row's memory.
 pub(super) fn split_timestamp_value(row: &Bytes) -> Option<CurrentWrite> {
     let (timestamp, rest) = split_timestamp(row)?;
-    let (sequence, rest) = split_number(rest)?;
-    let write = CurrentWrite { timestamp, sequence, generation: None, original: None, author: None };
+    let (sequence, mut rest) = split_number(rest)?;
+    let mut encoded_times = None;
+    if let [TIMES_MARK, marked @ ..] = rest {
+        rest = marked;
+        let length: usize = codec::decode_from(&mut rest).ok()?;
+        encoded_times = Some(row.slice_ref(rest.split_off(..length)?));
+    }
+
+    let write = CurrentWrite { timestamp, sequence, generation: None, original: None, author: None, encoded_times };
     if rest.is_empty() {
         return Some(write);
     }
@@ -480,6 +495,20 @@ fn split_number(bytes: &[u8]) -> Option<(u64, &[u8])> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The fixtures of both versions of this row.
+    #[test]
+    fn stored_timestamp_rows_stay_valid() {
+        let start = [1_u64, 2, 3].map(u64::to_be_bytes).concat();
+        let generation = [4_u64, 5].map(u64::to_be_bytes).concat();
+        for (part, times) in [(&[][..], None), (&[0xff, 0], Some(&[][..])), (&[0xff, 2, 9, 0], Some(&[9, 0]))] {
+            let row = Bytes::from([&start, part, &generation].concat());
+            let write = split_timestamp_value(&row).expect("a timestamp row");
+            assert_eq!((write.sequence, write.encoded_times.as_deref()), (3, times));
+            assert_eq!(write.generation, Some(Timestamp { time: HybridTime(4), writer: WriterId(5) }));
+            assert_eq!(timestamp_value(&write), row);
+        }
+    }
 
     /// The fixture of this format.
     #[test]

@@ -240,6 +240,8 @@ pub(super) struct CurrentWrite {
     pub(super) original: Option<Bytes>,
     /// See [`Row::author`].
     pub(super) author: Option<WritePosition>,
+    /// Its encoded field times, which are empty if it has set all fields. `None` if they may be in a row of their own, as in 0.1.x.
+    pub(super) encoded_times: Option<Bytes>,
 }
 
 impl CurrentWrite {

@@ -138,13 +138,10 @@ impl OwnWriters {
         draft: &mut CopyDraft<'_>,
         writes: &mut Writes,
         times: impl FnOnce(HybridTime) -> FieldTimes,
-    ) {
-        let Some(row) = self.new_rows.last_mut() else { return };
+    ) -> Result<()> {
+        let Some(row) = self.new_rows.last_mut() else { return Ok(()) };
         row.field_times = Some(times(row.timestamp.time));
-
-        let mut changes = WriteSet::default();
-        writes.add_field_times(row, None, &mut changes);
-        draft.write(changes);
+        writes.replace_times(draft, row)
     }
 
     /// Stores a contribution of another author as the next write of this member. The join of its record must have it.
@@ -260,7 +257,7 @@ impl OwnWriters {
         current: CurrentWrite,
         row: Row,
     ) -> Result<()> {
-        let field_times = times_of(draft, row.record, &current)?.or(stored_times(draft.rows(), current.position())?);
+        let field_times = times_of(draft, row.record, &current)?.or(stored_times(draft.rows(), &current)?);
         let stuck = stuck_mark(draft, row.record, &row.key)?;
 
         // The record does not change, so this also works if this program cannot read it.

@@ -181,5 +181,5 @@ fn times_of_put(
 
 /// Returns the times that a write has carried. A removal must also work on a damaged record.
 fn written_times(draft: &CopyDraft<'_>, write: &CurrentWrite) -> FieldTimes {
-    write.times(stored_times(draft.rows(), write.position()).ok().flatten())
+    write.times(stored_times(draft.rows(), write).ok().flatten())
 }

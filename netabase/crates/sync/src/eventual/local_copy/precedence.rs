@@ -168,7 +168,7 @@ fn with_merged_fields(
 
 fn without_merged_fields(draft: &CopyDraft<'_>, row: &Row, stored: &CurrentWrite) -> Result<Precedence> {
     let received_times = valid_times(row).cloned().unwrap_or(FieldTimes::all(row.timestamp.time));
-    let stored_times = stored.times(stored_times(draft.rows(), stored.position())?);
+    let stored_times = stored.times(stored_times(draft.rows(), stored)?);
     let is_stored_record =
         || Ok::<_, crate::error::Error>(read_content(draft.rows(), row.record, &row.key, stored)?.value().is_some());
 

@@ -80,12 +80,12 @@ pub(super) fn current_write(rows: &dyn Rows, record: RecordId, key: &[u8]) -> Re
 }
 
 /// Returns the field times that are stored with a write.
-pub(in crate::eventual) fn stored_times(
-    rows: &dyn Rows,
-    (writer, sequence): WritePosition,
-) -> Result<Option<FieldTimes>> {
-    let row = rows.get(&layout::field_times_key(writer, sequence))?;
-    row.map(|row| codec::decode(&row).map_err(|_| damaged())).transpose()
+pub(in crate::eventual) fn stored_times(rows: &dyn Rows, write: &CurrentWrite) -> Result<Option<FieldTimes>> {
+    let encoded = match &write.encoded_times {
+        Some(encoded) => encoded.clone(),
+        None => rows.get(&layout::field_times_key(write.timestamp.writer, write.sequence))?.unwrap_or_default(),
+    };
+    if encoded.is_empty() { Ok(None) } else { codec::decode(&encoded).map(Some).map_err(|_| damaged()) }
 }
 
 /// The position of a write, and the record type and the key that it has changed.

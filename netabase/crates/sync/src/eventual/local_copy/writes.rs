@@ -33,7 +33,7 @@ pub(super) struct Writes {
     last_stored: BTreeMap<WriterId, u64>,
     /// A range without timestamp rows, which the current batch has found.
     gap: Gap,
-    /// Whether the copy may have rows with field times.
+    /// Whether the copy may have writes with field times.
     has_field_times: bool,
     folds: Folds,
     scopes: Scopes,
@@ -116,6 +116,7 @@ impl Writes {
             generation: None,
             original: None,
             author,
+            encoded_times: Some(Bytes::new()),
         }))
     }
 
@@ -164,7 +165,6 @@ impl Writes {
         mut effect: Effect,
     ) -> Result<()> {
         let original = effect.original.clone();
-        self.add_field_times(row, replaced.as_ref(), &mut effect.changes);
         match &row.content {
             Content::Contribution(contribution) => {
                 self.add_contribution(row, contribution, replaced.as_ref(), &mut effect.changes);
@@ -190,20 +190,35 @@ impl Writes {
         Ok(())
     }
 
-    /// Adds the rows that replace the field times of one write by those of another one. A program without the attribute passes them
-    /// on, too.
-    pub(super) fn add_field_times(&mut self, row: &Row, replaced: Option<&CurrentWrite>, changes: &mut WriteSet) {
-        self.has_field_times |= row.field_times.is_some();
-        if !self.has_field_times {
-            return;
+    /// Gives a stored write the field times of its row.
+    pub(super) fn replace_times(&mut self, draft: &mut CopyDraft<'_>, row: &Row) -> Result<()> {
+        let write = draft.current(row.record, &row.key)?;
+        let Some(write) = write.filter(|write| write.position() == row.position()) else { return Ok(()) };
+
+        let mut changes = WriteSet::default();
+        let write = CurrentWrite { encoded_times: self.encoded_times(row, Some(&write), &mut changes), ..write };
+        changes.put(layout::timestamp_key(row.record, &row.key), layout::timestamp_value(&write));
+        draft.write(changes);
+        Ok(())
+    }
+
+    /// Returns the field times for the timestamp row of a write, and adds the rows that follow from them. A program without the attribute
+    /// passes them on, too.
+    fn encoded_times(&mut self, row: &Row, replaced: Option<&CurrentWrite>, changes: &mut WriteSet) -> Option<Bytes> {
+        if row.field_times.is_some() && !std::mem::replace(&mut self.has_field_times, true) {
+            changes.put(Bytes::copy_from_slice(&layout::field_times_prefix()), Bytes::new());
         }
 
-        if let Some(write) = replaced.filter(|write| write.position() != row.position()) {
-            changes.remove(layout::field_times_key(write.timestamp.writer, write.sequence));
+        let times = valid_times(row).and_then(|times| codec::encode(times).ok());
+        match replaced {
+            // A conversion stores the same write again.
+            Some(write) if times.is_none() && write.position() == row.position() => return write.encoded_times.clone(),
+            Some(write) if write.encoded_times.is_none() && self.has_field_times => {
+                changes.remove(layout::field_times_key(write.timestamp.writer, write.sequence));
+            }
+            _ => {}
         }
-        if let Some(times) = valid_times(row).and_then(|times| codec::encode(times).ok()) {
-            changes.put(layout::field_times_key(row.timestamp.writer, row.sequence), times.into());
-        }
+        Some(times.unwrap_or_default().into())
     }
 
     fn add_contribution(
@@ -239,6 +254,7 @@ impl Writes {
             generation: row.content.generation(),
             original: effect.original.take(),
             author: None,
+            encoded_times: self.encoded_times(row, replaced, &mut effect.changes),
         };
         let row_key = layout::timestamp_key(record, key);
         self.gap.fill(&row_key);

@@ -127,7 +127,7 @@ fn concurrent_changes_to_different_fields_remain_and_the_last_one_to_a_field_win
             let task = node.get::<Task>()?.map(|task| (task.title, task.done, task.steps));
             assert_eq!(task, Some(("new".into(), true, vec![4])));
             assert_eq!(all_rows(node)?, combined, "one combination is enough");
-            assert_eq!(node.copy.durable_view().scan_prefix(&[0x14])?.count(), 1, "replaced times are removed");
+            assert_eq!(node.copy.durable_view().scan_prefix(&[0x14])?.count(), 1, "no times are in rows of their own");
         }
     }
     Ok(())

@@ -123,7 +123,7 @@ fn overruled_write(parts: &Parts<'_>, row: &Row) -> Result<Option<Content>> {
     }
 
     // A tombstone also wins against a write that it has seen, if the answer to its upload was lost.
-    let times = stored.times(stored_times(draft.rows(), stored.position())?);
+    let times = stored.times(stored_times(draft.rows(), &stored)?);
     let is_seen =
         row.content == Content::Removal && row.field_times.as_ref().is_some_and(|it| !it.has_replaced(&times));
     if is_seen { Ok(None) } else { read_content(draft.rows(), row.record, &row.key, &stored).map(Some) }

@@ -39,7 +39,7 @@ pub(in crate::eventual::local_copy) fn noting_edits(
 
     let draft = &mut parts.draft;
     if let Some(write) = draft.current(record, &key)?.filter(|write| Some(write.position()) != before)
-        && let Some(times) = stored_times(draft.rows(), write.position())?
+        && let Some(times) = stored_times(draft.rows(), &write)?
     {
         let named = fields.names.iter().map(|name| FieldId::named(name));
         edited.extend(named.filter(|field| times.of(*field) == write.timestamp.time));

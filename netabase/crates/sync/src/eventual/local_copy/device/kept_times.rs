@@ -28,7 +28,7 @@ impl KeptTimes {
     /// Keeps the times that a record has now, for the refused write with this id.
     pub(super) fn keep(draft: &mut CopyDraft<'_>, id: u64, record: RecordId, key: &[u8]) -> Result<()> {
         let Some(write) = draft.current(record, key)? else { return Ok(()) };
-        let stored = stored_times(draft.rows(), write.position())?;
+        let stored = stored_times(draft.rows(), &write)?;
         let sets_all = stored.is_none() && is_unsent(draft, record, key, &write)?;
         if sets_all && write.generation.is_none() {
             return Ok(());
@@ -63,7 +63,7 @@ impl KeptTimes {
     /// Returns whether the key of a refused write to a record without merged fields has got a new record since.
     pub(super) fn is_replaced(rows: &dyn Rows, id: u64, current: &CurrentWrite) -> Result<bool> {
         let Some(kept) = KeptTimes::read(rows, id)? else { return Ok(false) };
-        Ok(current.times(stored_times(rows, current.position())?).has_replaced(&kept.times))
+        Ok(current.times(stored_times(rows, current)?).has_replaced(&kept.times))
     }
 
     fn read(rows: &dyn Rows, id: u64) -> Result<Option<Self>> {
@@ -75,7 +75,7 @@ impl KeptTimes {
         let Some(key) = parts.draft.program().key_of(retry) else { return Ok(()) };
         let Some(write) = parts.draft.current(retry.record(), &key)? else { return Ok(()) };
         if write.generation == self.generation && self.times.last() <= write.timestamp.time {
-            parts.own.set_last_times(&mut parts.draft, parts.writes, |time| self.times.with_return(Some(time)));
+            parts.own.set_last_times(&mut parts.draft, parts.writes, |time| self.times.with_return(Some(time)))?;
         }
         Ok(())
     }
@@ -91,7 +91,7 @@ pub(super) fn with_unedited_fields(
 ) -> Result<Option<Bytes>> {
     let kept = KeptTimes::read(rows, refused.id)?;
     let Some((kept, write)) = kept.zip(current_write(rows, refused.record, &refused.key)?) else { return Ok(None) };
-    let current = write.times(stored_times(rows, write.position())?);
+    let current = write.times(stored_times(rows, &write)?);
     if write.generation.map(|it| it.time) != kept.generation.map(|it| it.time) {
         return Ok(None);
     }

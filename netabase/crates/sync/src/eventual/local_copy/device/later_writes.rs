@@ -138,7 +138,7 @@ pub(in crate::eventual::local_copy) fn add_later_fields(
     store(draft, record, &key, Some(&later))?;
 
     let time = next_time(draft, writes, record, Some(&current));
-    let field_times = stored_times(draft.rows(), current.position())?;
+    let field_times = stored_times(draft.rows(), &current)?;
     let row = Row { field_times, ..own.next_row(draft, writes, record, key, time, content)? };
     count_unread(draft, record, current.original.as_ref(), Some(&written))?;
     own.store(draft, writes, row, Effect { original: Some(written), ..Effect::default() })

@@ -66,7 +66,7 @@ pub(crate) fn times_of(draft: &CopyDraft<'_>, record: RecordId, write: &CurrentW
         return Ok(None);
     }
 
-    Ok(Some(write.times(stored_times(draft.rows(), write.position())?)))
+    Ok(Some(write.times(stored_times(draft.rows(), write)?)))
 }
 
 /// Like `times_of`, for a value that an old app makes from the earlier form of a write. That value lacks the new fields, so it must not
@@ -108,7 +108,7 @@ pub(crate) fn combination(
     {
         return combination_with(draft, dropped, row, &CurrentWrite { original: form, ..stored.clone() }, times);
     }
-    let times = stored.times(stored_times(draft.rows(), stored.position())?);
+    let times = stored.times(stored_times(draft.rows(), stored)?);
     combination_with(draft, dropped, row, stored, times)
 }
 

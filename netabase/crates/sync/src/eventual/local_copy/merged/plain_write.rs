@@ -23,7 +23,7 @@ impl PlainWrite {
 
     pub(crate) fn of_stored(rows: &dyn Rows, write: &CurrentWrite) -> Option<Self> {
         // A removal must also work on a damaged record.
-        let carried_times = stored_times(rows, write.position()).ok().flatten();
+        let carried_times = stored_times(rows, write).ok().flatten();
         Some(PlainWrite { generation: write.generation?, time: write.timestamp.time, carried_times })
     }
 

@@ -99,7 +99,7 @@ pub(crate) fn read_part(
 ) -> Result<Part> {
     let mut part = Part::default();
     let mut bytes = 0;
-    let mut reader = RowReader::new(view)?;
+    let mut reader = RowReader::new(view);
     for mut span in spans {
         'scan: while span.first <= span.last {
             for write in span.writes(view)? {
@@ -142,19 +142,11 @@ pub(crate) struct RowReader<'v> {
     timestamps: InOrder<'v>,
     records: InOrder<'v>,
     checksums: InOrder<'v>,
-    has_field_times: bool,
 }
 
 impl<'v> RowReader<'v> {
-    pub(crate) fn new(view: &'v View) -> Result<Self> {
-        let has_field_times = view.scan_prefix(&layout::field_times_prefix())?.next().is_some();
-        Ok(RowReader {
-            view,
-            timestamps: InOrder::new(view),
-            records: InOrder::new(view),
-            checksums: InOrder::new(view),
-            has_field_times,
-        })
+    pub(crate) fn new(view: &'v View) -> Self {
+        RowReader { view, timestamps: InOrder::new(view), records: InOrder::new(view), checksums: InOrder::new(view) }
     }
 
     /// Returns `None` if the disk has lost the row. Fails if the row does not match its checksum.
@@ -178,7 +170,7 @@ impl<'v> RowReader<'v> {
         let stored = self.records.get(&store_layout::record_key(record, &key))?;
         let content = content_of(&write, stored.as_ref());
         let is_damaged = content == Content::Removal && stored.is_some();
-        let field_times = if self.has_field_times { stored_times(self.view, position)? } else { None };
+        let field_times = stored_times(self.view, &write)?;
         Ok((!is_damaged).then_some(Row { field_times, ..Row::new(record, key, write.timestamp, position.1, content) }))
     }
 }
@@ -187,7 +179,7 @@ impl<'v> RowReader<'v> {
 pub(crate) fn written_row(rows: &dyn Rows, record: RecordId, key: &Bytes) -> Result<Option<Row>> {
     let Some(write) = current_write(rows, record, key)? else { return Ok(None) };
     let row = Row::new(record, key.clone(), write.timestamp, write.sequence, read_content(rows, record, key, &write)?);
-    Ok(Some(Row { field_times: stored_times(rows, write.position())?, ..row }))
+    Ok(Some(Row { field_times: stored_times(rows, &write)?, ..row }))
 }
 
 /// Returns the content of the current write to a key, as its writer made it.

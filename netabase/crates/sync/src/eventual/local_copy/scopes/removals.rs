@@ -76,7 +76,7 @@ pub(super) fn check_against_removals(
     }
 
     let times = row.field_times.clone().unwrap_or(FieldTimes::all(row.timestamp.time));
-    let stored_times = stored.times(stored_times(draft.rows(), stored.position())?);
+    let stored_times = stored.times(stored_times(draft.rows(), stored)?);
     let is_removed = if stored_times.is_of_removal() && !stored_times.has_replaced(&times) {
         let seen = stored_times.seen_by_removal(&[]);
         let is_edit = times.rest() <= seen.rest() && times.returned_at() <= seen.returned_at();

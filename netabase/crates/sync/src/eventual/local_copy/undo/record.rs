@@ -109,12 +109,12 @@ pub(in crate::eventual::local_copy) fn recording(
         (None, Some(Shown { value, write, times })) => {
             let restored = removal_id.map(|removal_id| Restored { generation: write.generation, removal_id });
             if restored.is_none() {
-                replace_last_times(parts, times.with_creation(Some(id)));
+                replace_last_times(parts, times.with_creation(Some(id)))?;
             }
             Kind::Creation(Creation { value, restored, moved_from: None })
         }
         (Some((before, _)), Some(after)) => {
-            let has_marks = mark_fields(parts, vtable, id, &before, &after);
+            let has_marks = mark_fields(parts, vtable, id, &before, &after)?;
             if !has_marks && contribution.is_none() {
                 return Ok(outcome);
             }
@@ -136,33 +136,37 @@ pub(in crate::eventual::local_copy) fn recording(
 }
 
 /// Marks the plain fields that the last write has set. Returns whether there are any.
-fn mark_fields(parts: &mut Parts<'_>, vtable: &RecordVtable, id: UndoId, before: &Shown, after: &Shown) -> bool {
+fn mark_fields(
+    parts: &mut Parts<'_>,
+    vtable: &RecordVtable,
+    id: UndoId,
+    before: &Shown,
+    after: &Shown,
+) -> Result<bool> {
     let time = after.write.timestamp.time;
     let names = vtable.separate.filter(|_| after.write.position() != before.write.position()).map(|it| it.names);
     let mut fields = Vec::from_iter(names.unwrap_or_default().iter().map(|name| FieldId::named(name)));
     fields.retain(|field| after.times.of(*field) == time);
     if fields.is_empty() {
-        return false;
+        return Ok(false);
     }
 
     let mut times = before.times.clone();
     fields.into_iter().for_each(|field| times.set_undoably(field, time, id));
-    replace_last_times(parts, times);
-    true
+    replace_last_times(parts, times).map(|()| true)
 }
 
 /// Gives other times to the write that was just stored. They name its program if its own ones did.
-pub(super) fn replace_last_times(parts: &mut Parts<'_>, mut times: FieldTimes) {
+pub(super) fn replace_last_times(parts: &mut Parts<'_>, mut times: FieldTimes) -> Result<()> {
     if let Some(version) = parts.own.last_row().and_then(|row| row.field_times.as_ref()?.program()) {
         times.set_program(version);
     }
-    parts.own.set_last_times(&mut parts.draft, parts.writes, |_| times);
+    parts.own.set_last_times(&mut parts.draft, parts.writes, |_| times)
 }
 
 /// Changes the tombstone that was just stored.
 pub(super) fn set_ending(parts: &mut Parts<'_>, record: RecordId, key: &[u8], ending: Ending) -> Result<()> {
     let tombstone = parts.draft.current(record, key)?.ok_or_else(damaged)?;
-    let times = stored_times(parts.draft.rows(), tombstone.position())?.ok_or_else(damaged)?;
-    replace_last_times(parts, times.with_ending(ending));
-    Ok(())
+    let times = stored_times(parts.draft.rows(), &tombstone)?.ok_or_else(damaged)?;
+    replace_last_times(parts, times.with_ending(ending))
 }

@@ -140,7 +140,7 @@ impl Withdrawal<'_, '_> {
 
         let is_written = self.shown()?.is_some_and(|after| after.write.position() != shown.write.position());
         if is_written {
-            replace_last_times(self.parts, shown.times.withdrawing(id));
+            replace_last_times(self.parts, shown.times.withdrawing(id))?;
         }
         Ok(outcome.map(|_| is_written))
     }
@@ -152,7 +152,7 @@ impl Withdrawal<'_, '_> {
             return Ok(Ok(false));
         }
 
-        let times = write.times(stored_times(self.parts.draft.rows(), write.position())?);
+        let times = write.times(stored_times(self.parts.draft.rows(), &write)?);
         let life = Contributions::load(self.parts.draft.rows(), record, key)?.verdict().life;
         if *times.ending() == Ending::UndoneInsert || matches!(life, Life::Removed { cause: Cause::UndoneInsert, .. }) {
             // The undone insert has ended the removed record for good. So its values begin another one.
@@ -182,7 +182,7 @@ impl Withdrawal<'_, '_> {
         let insert = Write::Insert { record: self.undoable.record, value: removed.value.clone() };
         let outcome = self.store(&Basis::Restore(removed.facts.identity), insert.clone())?;
         if let Some(shown) = self.shown()? {
-            replace_last_times(self.parts, times(shown.times));
+            replace_last_times(self.parts, times(shown.times))?;
             if let Some(later) = &removed.facts.later_fields {
                 add_later_fields(self.parts, &insert, later.clone())?;
             }

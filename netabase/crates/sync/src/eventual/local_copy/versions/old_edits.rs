@@ -29,8 +29,6 @@ use crate::schema::evolution::{self, Incomplete, Writer};
 use crate::schema::{RecordId, ValueVersion};
 use crate::storage::version_gap;
 
-const LOG_TARGET: &str = "netabase::eventual::local_copy::old_edits";
-
 /// Returns whether the app may replace a record that it reads in an earlier form.
 pub(crate) fn may_edit_forms(draft: &CopyDraft<'_>, role: CopyRole, record: RecordId) -> Result<bool> {
     let Some(vtable) = draft.program().catalog().record(record) else { return Ok(false) };
@@ -55,7 +53,7 @@ pub(crate) fn name_program(
         program_of(&row).is_some()
     } else {
         // A second edit may replace the first one before that is completed.
-        let earlier = if writes.has_field_times() { stored_times(draft.rows(), replaced.position())? } else { None };
+        let earlier = if writes.has_field_times() { stored_times(draft.rows(), replaced)? } else { None };
         draft.program().is_too_new(row.record, replaced) || earlier.is_some_and(|times| times.program().is_some())
     };
 
@@ -116,7 +114,7 @@ pub(crate) fn completion_at_start(
         && let Some(replaced) = LaterWrite::load(draft.rows(), edit.record, &edit.key)?
         && !is_unsent(draft, edit.record, &edit.key, write)?
     {
-        let edit = Row { field_times: stored_times(draft.rows(), write.position())?, ..edit.clone() };
+        let edit = Row { field_times: stored_times(draft.rows(), write)?, ..edit.clone() };
         return Ok(completed_row(draft.program(), writes, edit, &replaced.written));
     }
     Ok(None)
@@ -148,15 +146,15 @@ pub(crate) fn hand_over_conflict(draft: &mut CopyDraft<'_>, edit: &Row, stored: 
     };
     let content = read_content(draft.rows(), record, key, stored)?;
     let completed = content.value().and_then(|stored| complete(program, record, edited, times, stored));
-    let Some((written, Err(Incomplete::Conflict { without_conflicts, reason }))) = completed else { return Ok(()) };
+    let Some(Completed { written, value, refusal: Some(reason) }) = completed else { return Ok(()) };
 
-    let stored_times = stored.times(stored_times(draft.rows(), stored.position())?);
+    let stored_times = stored.times(stored_times(draft.rows(), stored)?);
     let is_lost = match program.separate_fields(record) {
         Some(fields) => {
             let version = ValueVersion::of(&written).number();
-            let left =
-                version.and_then(|version| program.catalog().record(record)?.in_version(&without_conflicts, version));
-            let undone = left.and_then(|left| (fields.changed)(&written, &left).ok()).unwrap_or_default();
+            let left = version.and_then(|version| program.catalog().record(record)?.in_version(&value, version));
+            let undone = left.and_then(|left| (fields.changed)(&written, &left).ok());
+            let undone = undone.unwrap_or_else(|| (0..fields.names.len()).collect());
             undone.into_iter().any(|field| times.wins(FieldId::named(fields.names[field]), &stored_times))
         }
         None => edit.rank() > stored.rank(),
@@ -176,28 +174,26 @@ pub(crate) fn completed_value(
     stored: &Bytes,
 ) -> Option<Bytes> {
     let vtable = program.catalog().record(record)?;
-    match complete(program, record, edited, times, stored)? {
-        (written, Ok(complete) | Err(Incomplete::Conflict { without_conflicts: complete, .. })) => {
-            (complete != written).then(|| complete.slice_ref(vtable.plain(&complete)))
-        }
-        (_, Err(reason)) => {
-            tracing::warn!(
-                target: LOG_TARGET,
-                record = vtable.name, %reason, "the edit of an old copy cannot keep the newer fields: the later write wins"
-            );
-            None
-        }
-    }
+    let Completed { written, value, .. } = complete(program, record, edited, times, stored)?;
+    (value != written).then(|| value.slice_ref(vtable.plain(&value)))
 }
 
-/// Returns the edited value with empty merged fields, and its completion. `None` if its program lacks nothing of `stored`.
+/// Both values have empty merged fields.
+struct Completed {
+    written: Bytes,
+    value: Bytes,
+    /// Why `value` has stored parts in the place of edited ones.
+    refusal: Option<String>,
+}
+
+/// Returns `None` if the program of the edit lacks nothing of `stored`.
 fn complete(
     program: &Program,
     record: RecordId,
     edited: &Bytes,
     times: &FieldTimes,
     stored: &Bytes,
-) -> Option<(Bytes, Result<Bytes, Incomplete>)> {
+) -> Option<Completed> {
     // Version 2 may have completed the edit of version 1. Then only the fields of version 3 are missing.
     let version = times.program()?.max(ValueVersion::of(edited).number()?);
     if ValueVersion::of(stored) <= version || program.needs_other_program(record, Some(stored)) {
@@ -207,7 +203,12 @@ fn complete(
     let vtable = program.catalog().record(record)?;
     let written = program.with_merged_fields(record, edited)?;
     let stored = program.with_merged_fields(record, stored)?;
-    let writer = Writer::OlderProgram(version);
-    let completed = evolution::complete(vtable, &written, &stored, writer, program.record_bytes_max());
-    Some((written, completed))
+    let bytes_max = program.record_bytes_max();
+    Some(match evolution::complete(vtable, &written, &stored, Writer::OlderCopy(version), bytes_max) {
+        Ok(value) => Completed { written, value, refusal: None },
+        Err(Incomplete::Conflict { without_conflicts, reason }) => {
+            Completed { written, value: without_conflicts, refusal: Some(reason) }
+        }
+        Err(reason) => Completed { written, value: stored, refusal: Some(reason.to_string()) },
+    })
 }

@@ -40,9 +40,7 @@ pub(crate) fn removed_value(draft: &CopyDraft<'_>, row: &Row) -> Result<Option<B
     };
     let Some(tombstone) = draft.current(row.record, &row.key)? else { return Ok(None) };
     // Only a restore, or the edit of a newer record, names its program.
-    if times.program().is_none()
-        && times.rest() > tombstone.times(stored_times(draft.rows(), tombstone.position())?).rest()
-    {
+    if times.program().is_none() && times.rest() > tombstone.times(stored_times(draft.rows(), &tombstone)?).rest() {
         return Ok(None);
     }
     draft.rows().get(&layout::removed_value_key(row.record, &row.key))
@@ -57,7 +55,7 @@ pub(super) fn restored_value(
 ) -> Result<Option<Bytes>> {
     let (Basis::Restore(identity), Some(tombstone)) = (basis, draft.current(record, key)?) else { return Ok(None) };
     // The key may have had another record since.
-    if tombstone.times(stored_times(draft.rows(), tombstone.position())?).rest() > identity.changed_at {
+    if tombstone.times(stored_times(draft.rows(), &tombstone)?).rest() > identity.changed_at {
         return Ok(None);
     }
     draft.rows().get(&layout::removed_value_key(record, key))
