@@ -8,7 +8,8 @@ use crate::schema::{Eventual, Key, Record, RecordId, RecordOf, Schema, decode_al
 
 /// A change that a device has undone, because the members did not accept it. Returned by [`Netabase::refused_writes`].
 ///
-/// A node or a full copy has one only if a key has got a new record, and the remover of the old one had not seen all changes to it.
+/// A node or a full copy has one if a key has got a new record, and the remover of the old one had not seen all changes to it. It also
+/// lists the edit of an old full copy that would have lost newer values.
 ///
 /// A member decides about all unsent changes to one record together (above 4 MiB, in parts). The write rule gets that member's record
 /// before and after these changes.
@@ -43,7 +44,7 @@ use crate::schema::{Eventual, Key, Record, RecordId, RecordOf, Schema, decode_al
 /// # Old apps
 /// - If an [old app](crate::docs::old_apps) can no longer see a record, its unsent changes to the merged fields return as a refused write,
 ///   although a member may still accept them.
-/// - If an edit conflicts with values that a hand-written `into` has hidden, its retry fails, too. Show the refused record, but do not
+/// - If an edit conflicts with values that its app could not see, its retry fails, too. Show the refused record, but do not
 ///   store it. The user then edits the current record in the updated app.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]

@@ -179,57 +179,6 @@ async fn the_round_leads_from_the_span_of_a_write_to_the_disk() -> Result {
     Ok(())
 }
 
-#[tokio::test]
-async fn the_start_and_the_plan_warn_about_changes_that_need_a_guess() -> Result {
-    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-    enum OldStep {
-        WithId { id: u8 },
-        WithoutId { name: String },
-    }
-    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-    enum Step {
-        WithId { id: u8, due: u8 },
-        WithoutId { name: String, due: u8 },
-        Later,
-    }
-    plain! {
-        struct OldShelf { name: String }
-        struct Shelf { name: String, height: u8 }
-    }
-    scoped!(First() { steps: Vec<OldStep>, shelves: BTreeMap<u8, OldShelf> });
-    scoped!(Second(since(2, "Step::WithId::due", "Step::WithoutId::due", "Step::Later", "Shelf::height")) {
-        steps: Vec<Step>,
-        shelves: BTreeMap<u8, Shelf>,
-    });
-    scoped!(Third(version = 3, from = Second, into = Second) { plan: Vec<Step>, shelves: BTreeMap<u8, Shelf> });
-    impl_from!(Second => Third, |old| Third { id: old.id, plan: old.steps, shelves: old.shelves });
-    impl_from!(Third => Second, |new| Second { id: new.id, steps: new.plan, shelves: new.shelves });
-
-    if !netabase::testing::in_own_process() {
-        return Ok(());
-    }
-    let log = tempfile::NamedTempFile::new()?;
-    tracing_subscriber::fmt().with_env_filter("netabase=warn").with_writer(log.reopen()?).init();
-    let mut cluster = Cluster::<First>::start(1).tuning(netabase::Tuning::default().upgrade_trial(true)).await?;
-    let db = deploy::<Third>(&mut cluster, 0).await?;
-    let plan = db.upgrade_plan().await?[0].converted.join("\n");
-    db.finish_upgrade().await?;
-    // After the switch, a start does not repeat the warnings.
-    deploy::<Third>(&mut cluster, 0).await?;
-
-    for text in [plan, std::fs::read_to_string(log.path())?] {
-        for warning in [
-            "2 adds `Step::WithoutId::due` to list elements",
-            "2 adds `Shelf::height` to map values",
-            "3 has a hand-written `into`",
-        ] {
-            assert!(text.contains(warning), "{warning}: {text}");
-        }
-        assert_eq!(text.matches("To be safe").count(), 3, "{text}");
-    }
-    Ok(cluster.shutdown().await?)
-}
-
 async fn serve(db: &Netabase<Item>) -> Result<SocketAddr> {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?;

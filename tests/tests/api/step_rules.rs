@@ -340,3 +340,41 @@ async fn write_across_the_switch() -> Result<()> {
     assert_eq!(node.get_record::<MovedTask>(1).await?.map(|task| task.minutes), Some(120));
     cluster.shutdown().await
 }
+
+/// Regression: a step ran again after a typo in its name was corrected.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_step_runs_once_whatever_it_is_called() -> Result<()> {
+    let double = |steps: Migrations<Old>, name: &str| {
+        steps.for_each(name, |tx, task: OldTask| tx.put_record(OldTask { hours: task.hours * 2, ..task }))
+    };
+    let directory = tempfile::tempdir().or_abort()?;
+    let start = |steps| Netabase::<Old>::start().data_dir(directory.path().join("node")).migrations(steps);
+    let node = start(Migrations::new()).await?;
+    node.put_records(old_tasks()).await?;
+    node.shutdown().await?;
+    let store = old_store()?;
+
+    let renamed = double(Migrations::new(), "double").renamed_from("duoble");
+    for (steps, hours) in [
+        (double(Migrations::new(), "duoble"), Some(2)),
+        (double(Migrations::new(), "double"), None),
+        (renamed.clone(), Some(2)),
+        (double(renamed, "again"), Some(4)),
+        (double(Migrations::new().deleted("duoble"), "third"), None),
+        (double(Migrations::new().deleted("duoble").deleted("again"), "third"), Some(8)),
+    ] {
+        let in_store = open(&store, steps.clone()).and_then(|store| store.get_record::<OldTask>(1));
+        let in_node = async {
+            let node = start(steps).await?;
+            let task = node.get_record::<OldTask>(1).await;
+            node.shutdown().await.and(task)
+        };
+        for task in [in_store, in_node.await] {
+            match task {
+                Ok(task) => assert_eq!(task.map(|task| task.hours), hours),
+                Err(error) => assert!(hours.is_none() && error.to_string().contains(".renamed_from("), "{error}"),
+            }
+        }
+    }
+    Ok(())
+}

@@ -128,7 +128,7 @@ async fn a_cluster_is_upgraded_node_by_node() -> netabase::Result<()> {
     cluster.crash(2).await;
     cluster.restart(2).await?;
     let (before, after) = (cluster.node(0), cluster.node_with::<New>(2));
-    after.put_record(PlaceV2 { id: 7, floor: 3 }).await?;
+    after.put_record(PlaceV2 { id: 7, floor: 0 }).await?;
     after.put_record(new(2)).await?;
     wait_for_same_records(&before, &after).await;
     assert_eq!((before.count(Place::all()).await?, before.count(Task::all()).await?), (1, 1));

@@ -37,7 +37,7 @@ const OTHER_CALLS: &[(&str, &str)] = &[
     ("JsonRecords", "trash restore_from_trash"),
     // The test `api::http` checks them.
     ("GET", "/trash/{type}"),
-    ("POST", "/trash/{type}/{key}"),
+    ("POST", "/trash/{type}/{key} /move/{type}/{key}"),
     // It returns a step. `rules` checks that, and the simulation `undo_steps` has each of its calls.
     ("Netabase", "undo_step"),
     // Only the import of a SQLite file uses it. The tests of the command line check it.

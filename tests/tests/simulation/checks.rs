@@ -2,7 +2,7 @@
 
 use netabase::store::Store;
 use netabase::testing::{Cluster, Device, Simulation};
-use netabase::{Error, Migrations, NetabaseSchema, Record, Result, StoreKind, WriteRefusal};
+use netabase::{Error, Migrations, NetabaseSchema, Record, Result, StoreKind, Text, WriteRefusal};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -182,4 +182,38 @@ fn stored_records_stay_readable_and_a_step_is_checked() -> Result<()> {
     assert_refused(store.update_record::<strict::Account>(1, |account| account.name.push('!')), "bad!");
     assert_eq!(store.update_records(strict::Account::all(), |account| account.name.clear())?, 2);
     Ok(())
+}
+
+/// Regression: the check saw each merged field as empty.
+#[test]
+fn a_check_sees_merged_fields_on_each_kind_of_handle() {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+    #[netabase(consistency = "eventual", merge_fields, check = is_short)]
+    struct Post {
+        #[netabase(key, scope)]
+        id: u64,
+        #[netabase(merge)]
+        body: Text,
+    }
+    fn is_short(post: &Post) -> Result<(), &str> {
+        if (1..=5).contains(&post.body.len()) { Ok(()) } else { Err("bad length") }
+    }
+
+    Simulation::seeds(1).run(async |_| {
+        let cluster = Cluster::<Post>::start(1).await?;
+        let device = cluster.start_device(&Device::default(), "").await?;
+        device.subscribe(2_u64).await?;
+        for (db, id) in [cluster.node(0), cluster.client().await?, device].into_iter().zip(0..) {
+            assert_refused(db.insert_record(Post { id, body: "too long".into() }).await, "bad length");
+            db.insert_record(Post { id, body: "abc".into() }).await?;
+            db.update_record::<Post>(id, |post| post.body.push_str("d")).await?;
+            assert_refused(db.update_record::<Post>(id, |post| post.body.push_str("ef")).await, "bad length");
+
+            let mut editor = db.open_text::<Post>(id, |post| &post.body).await?.expect("it exists");
+            editor.insert(0, "xy")?;
+            assert_refused(editor.close().await, "bad length");
+            assert_eq!(db.get_record::<Post>(id).await?, Some(Post { id, body: "abcd".into() }));
+        }
+        Ok::<_, Error>(())
+    });
 }

@@ -9,7 +9,6 @@ netabase_tests::test_in_simulation!(
     a_later_from_keeps_the_guard_of_a_retired_field,
     updates_in_a_trial_keep_what_a_from_drops,
     an_old_app_removes_nothing_by_a_field_that_a_from_drops,
-    a_word_that_into_fills_in_selects_nothing_to_remove,
 );
 
 async fn a_later_from_keeps_the_guard_of_a_retired_field() -> Result<()> {
@@ -52,10 +51,10 @@ async fn an_old_app_removes_nothing_by_a_field_that_a_from_drops() -> Result<()>
         db.put_record(New { id: 1, is_done: true, colour: "red".into() }).await?;
         let old =
             if has_copy { open_app(&cluster, &Device::default()).await? } else { cluster.client_with::<Old>().await? };
-        for (query, field) in [(Old::by_seen(..5), "`seen`"), (Old::all().and(Old::by_is_paid(false)), "`is_paid`")] {
-            assert!(old.remove_records(query).await.is_err_and(|error| error.to_string().contains(field)));
+        for query in [Old::by_seen(..5), Old::all().and(Old::by_is_paid(false)), Old::by_state("done")] {
+            assert!(old.remove_records(query).await.is_err_and(|error| error.to_string().contains("by their keys")));
         }
-        assert_eq!(old.remove_records(Old::by_state("done").and(Old::by_is_red(true))).await?, 1);
+        assert_eq!(old.remove_records(Old::range(1..=1)).await?, 1);
         old.shutdown().await?;
     }
     cluster.shutdown().await
@@ -84,20 +83,4 @@ async fn updates_in_a_trial_keep_what_a_from_drops() -> Result<()> {
     }
     check!("linearizable")?;
     check!("eventual")
-}
-
-async fn a_word_that_into_fills_in_selects_nothing_to_remove() -> Result<()> {
-    scoped!(Located() { #[netabase(index)] city: String, visits: u8 });
-    scoped!(Anonymous(version = 2, from = Located, into = Located) { visits: u8 });
-    impl_from!(Located => Anonymous, |old| Anonymous { id: old.id, visits: old.visits });
-    impl_from!(Anonymous => Located, |new| Located { id: new.id, city: "unknown".into(), visits: new.visits });
-
-    let mut cluster = Cluster::<Located>::start(1).await?;
-    let db = deploy::<Anonymous>(&mut cluster, 0).await?;
-    db.put_record(Anonymous { id: 1, visits: 3 }).await?;
-    let old = cluster.client_with::<Located>().await?;
-    let refusal = old.remove_records(Located::by_city("unknown")).await.expect_err("the city is gone");
-    assert!(refusal.to_string().contains("`city`"), "{refusal}");
-    assert_eq!(db.query(Anonymous::all()).await?.len(), 1);
-    cluster.shutdown().await
 }

@@ -4,11 +4,11 @@
 
 mod changes;
 mod embedded;
-mod guesses;
 mod hidden;
 mod hints;
 mod key_types;
 mod matrix;
+mod old_edits;
 mod pairs;
 mod random_schemas;
 mod releases;

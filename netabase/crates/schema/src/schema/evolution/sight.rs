@@ -56,7 +56,7 @@ fn is_id(field: &str) -> bool {
     field.trim_start_matches('_').eq_ignore_ascii_case("id")
 }
 
-pub(super) fn unwrapped(value: &Outline) -> &Outline {
+fn unwrapped(value: &Outline) -> &Outline {
     match value {
         Outline::Option(Some(inner)) | Outline::Newtype(inner) => unwrapped(inner),
         Outline::Variant(variant) => match &variant.fields {

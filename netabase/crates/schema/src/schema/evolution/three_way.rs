@@ -20,7 +20,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem::discriminant;
 
-use super::sight::{Sight, named_fields, named_fields_mut, owner_of, unwrapped};
+use super::sight::{Sight, named_fields, named_fields_mut, owner_of};
 use crate::schema::outline::{Outline, Path};
 
 /// From this length on, an array of bytes is a single value, such as a hash.
@@ -53,7 +53,7 @@ impl ThreeWay<'_> {
         }
     }
 
-    /// A removed part may in truth have moved, or have got another id. Then the edit has added a part that looks like it.
+    /// A removed struct may in truth have moved, or have got another id. Then the edit has added one that looks like it.
     fn first_moved(&self, removed: Vec<(Path, Outline)>, edited: &Outline, read: &Outline) -> Option<Path> {
         removed.first()?;
         let mut added = BTreeMap::<_, isize>::new();
@@ -62,12 +62,11 @@ impl ThreeWay<'_> {
         };
         for (record, change) in [(edited, 1), (read, -1)] {
             visit(record, &mut Path::new(), &mut |part, _| {
-                if std::ptr::eq(part, unwrapped(part)) && !is_single_value(part) {
+                if named_fields(part).is_some() {
                     count(part, change);
                 }
             });
         }
-        let removed = Vec::from_iter(removed.into_iter().filter(|(_, part)| !is_single_value(unwrapped(part))));
         removed.iter().for_each(|(_, part)| count(part, 1));
 
         let has_moved = |part: &Outline| self.sight.traces(part).any(|trace| added[&trace] > 0);
@@ -101,7 +100,7 @@ struct Run<'r> {
     depth: usize,
     choices: usize,
     conflict: Option<Path>,
-    /// The read parts that the edit has removed, although they hide values.
+    /// The read structs with an `id` that the edit has removed, although they hide values.
     removed: Vec<(Path, Outline)>,
 }
 
@@ -235,7 +234,11 @@ impl Run<'_> {
         let [seen, seen_read, seen_stored] =
             [edited, read, stored].map(|list| Vec::from_iter(list.iter().map(|it| self.rules.sight.seen(it))));
         if seen.starts_with(&seen_read) {
-            return Some([stored, &edited[read.len()..]].concat());
+            // A `From` may give a new element the id of a stored one.
+            let id_of = |element| self.rules.sight.id(element).filter(|_| !self.sees_identities());
+            let taken = BTreeSet::from_iter(stored.iter().filter_map(id_of));
+            let added = &edited[read.len()..];
+            return added.iter().filter_map(id_of).all(|id| !taken.contains(id)).then(|| [stored, added].concat());
         }
         if read.len() != stored.len() {
             return None;
@@ -295,9 +298,10 @@ impl Run<'_> {
             match in_read.get(key) {
                 None => merged.push((key.clone(), value.clone())),
                 Some(read) if !hides_values(value, read) => {}
-                // The writer may have renamed the key.
-                Some(read) if has_new_key && self.id(read).is_none() => return None,
-                Some(read) => self.removed.push((self.path.clone(), (*read).clone())),
+                Some(read) if self.id(read).is_some() => self.removed.push((self.path.clone(), (*read).clone())),
+                // The writer may have renamed the key, or moved the value.
+                Some(_) if has_new_key || !is_single_value(value) => return None,
+                Some(_) => {}
             }
         }
         Some(merged)

@@ -1,10 +1,8 @@
 //! What `evolution` stores when a program edits a record that it sees only in part.
-//!
-//! A write carries the whole record, so `evolution` has to guess the edit. Programs depend on these results: do not change a row.
 
+mod elements;
 mod lists;
-mod moves;
-mod structs;
+mod random;
 mod values;
 
 use std::fmt::Debug;
@@ -22,7 +20,7 @@ use serde_json::{Value, json};
 /// - `result` has the stored fields that change. A text instead is a part of the refusal.
 macro_rules! table {
     ($old:ident edits $new:ident: $($stored:tt, $edit:tt => $result:tt;)+) => {
-        $($crate::guesses::check_row::<$old, $new>(json!($stored), json!($edit), json!($result));)+
+        $($crate::old_edits::check_row::<$old, $new>(json!($stored), json!($edit), json!($result));)+
     };
 }
 use table;

@@ -55,22 +55,7 @@ fn a_hash_set_costs_an_old_app_no_new_field() {
 }
 
 #[test]
-fn a_new_hash_gets_no_byte_of_the_old_one() {
-    fn hash(pin: u8) -> [u8; 16] {
-        (1_u128 << pin).to_be_bytes()
-    }
-    scoped!(Old() { pin: u8 });
-    scoped!(New(version = 2, from = Old, into = Old) { hash: [u8; 16] });
-    impl_from!(Old => New, |Old { id, pin }| New { id, hash: hash(pin) });
-    impl_from!(New => Old, |New { id, .. }| Old { id, pin: 0 });
-
-    table! { Old edits New:
-        {"hash": hash(40)}, {"pin": 80} => {"hash": hash(80)};
-    }
-}
-
-#[test]
-fn only_an_unreadable_edit_replaces_a_derived_field() {
+fn a_derived_field_stays_and_an_unreadable_edit_is_refused() {
     scoped!(Old() { login: String, pin: u8 });
     scoped!(New(version = 2, from = Old, into = Old) { login: String, nickname: String, hash: u8 });
     impl_from!(Old => New, |old| {
@@ -81,11 +66,9 @@ fn only_an_unreadable_edit_replaces_a_derived_field() {
     let stored = json!({"login": "ada", "nickname": "Countess", "hash": !4_u8});
     table! { Old edits New:
         stored, {}                              => {};
-        stored, {"pin": 5}                      => {"hash": !5_u8};
+        stored, {"pin": 5}                      => "does not show";
         stored, {"login": "lovelace"}           => {"login": "lovelace"};
-        stored, {"login": "Lovelace"}           => {"login": "lovelace"};
-        stored, {"login": "lovelace", "pin": 5} => {"login": "lovelace", "hash": !5_u8};
-        stored, {"login": "Lovelace", "pin": 5} => {"login": "lovelace", "hash": !5_u8};
+        stored, {"login": "lovelace", "pin": 5} => "does not show";
     }
 }
 
@@ -115,11 +98,13 @@ fn small_records() -> impl Iterator<Item = (First, i8)> {
 }
 
 #[test]
-fn each_edit_of_combined_fields_counts() {
+fn an_edit_of_combined_fields_counts_unless_it_sets_an_unseen_value() {
     for (edit, net) in small_records() {
         let stored = json!({"net": net, "is_active": false, "note": 7});
+        let is_unseen = edit.visits > 0 || (edit.discount > 0 && edit.price == net);
+        let expected = if is_unseen { json!("does not show") } else { json!({"net": edit.price - edit.discount}) };
         table! { Gross edits Net:
-            stored, edit => {"net": edit.price - edit.discount, "is_active": edit.visits > 0};
+            stored, edit => expected;
         }
     }
 }

@@ -24,26 +24,27 @@ fn an_edit_of_one_number_drops_no_other() {
     impl_from!(Old => Unordered, |Old { id, phone }| Unordered { id, phones: HashSet::from_iter(phone) });
     impl_from!(Unordered => Old, |Unordered { id, phones }| Old { id, phone: phones.into_iter().next() });
     table! { Old edits Unordered:
-        {"phones": Vec::from_iter(0..20)}, {"phone": 99} => "let `into` sort";
+        {"phones": Vec::from_iter(0..20)}, {"phone": 99} => "`phones`";
     }
 }
 
 #[test]
-fn an_edit_fails_if_from_splits_an_element() {
+fn an_added_element_leaves_one_that_from_splits() {
     scoped!(Old() { names: String });
     scoped!(New(version = 2, from = Old, into = Old) { names: Vec<String> });
     impl_from!(Old => New, |Old { id, names }| New { id, names: names.split(',').map(String::from).collect() });
     impl_from!(New => Old, |New { id, names }| Old { id, names: names.join(",") });
 
     table! { Old edits New:
-        {"names": ["a,b"]}, {"names": "a,b,c"} => "`names`";
+        {"names": ["a,b"]}, {"names": "a,b,c"} => {"names": ["a,b", "c"]};
+        {"names": ["a,b"]}, {"names": "a,c"}   => "`names`";
     }
 }
 
 scoped!(Prices() { prices: Vec<u32> });
 
 #[test]
-fn labels_stay_with_elements_that_into_filters_rounds_and_sorts() {
+fn a_list_that_into_filters_rounds_and_sorts_takes_only_new_elements() {
     scoped!(New(version = 2, from = Prices, into = Prices) { prices: Vec<(char, u32)> });
     impl_from!(Prices => New, |old| New { id: old.id, prices: old.prices.iter().map(|it| ('a', it * 100)).collect() });
     impl_from!(New => Prices, |new| {
@@ -54,27 +55,22 @@ fn labels_stay_with_elements_that_into_filters_rounds_and_sorts() {
 
     let stored = json!({"prices": [["x", 100], ["b", 250], ["c", 150]]});
     table! { Prices edits New:
-        stored, {"prices": [1]}       => {"prices": [["x", 100], ["c", 150]]};
-        stored, {"prices": [1, 3]}    => {"prices": [["x", 100], ["c", 150], ["b", 300]]};
-        stored, {"prices": [1, 2, 7]} => {"prices": [["x", 100], ["c", 150], ["b", 250], ["a", 700]]};
+        stored, {"prices": [1]}       => "`prices`";
+        stored, {"prices": [1, 3]}    => "`prices`";
+        stored, {"prices": [1, 2, 7]} => {"prices": [["x", 100], ["b", 250], ["c", 150], ["a", 700]]};
     }
 }
 
 #[test]
-fn an_edit_of_combined_fields_spares_the_other_elements() {
-    scoped!(New(version = 2, from = Prices, into = Prices) { prices: Vec<(u32, u32, char)>, text: String });
-    impl_from!(Prices => New, |Prices { id, prices }| {
-        New { id, prices: prices.into_iter().map(|price| (price, 0, ' ')).collect(), text: String::new() }
-    });
-    impl_from!(New => Prices, |New { id, prices, .. }| {
-        Prices { id, prices: prices.into_iter().map(|(price, discount, _)| price - discount).collect() }
-    });
+fn an_edit_of_a_difference_drops_no_discount() {
+    scoped!(Old() { price: u32 });
+    scoped!(New(version = 2, from = Old, into = Old) { price: u32, discount: u32 });
+    impl_from!(Old => New, |Old { id, price }| New { id, price, discount: 0 });
+    impl_from!(New => Old, |New { id, price, discount }| Old { id, price: price.saturating_sub(discount) });
 
-    let small = json!({"prices": [[10, 2, "a"], [20, 3, "b"]], "text": ""});
-    let large = json!({"prices": vec![(10, 2, "a"); 30], "text": "x".repeat(200_000)});
-    table! { Prices edits New:
-        small, {"prices": [1, 17]}     => {"prices": [[1, 0, "a"], [20, 3, "b"]]};
-        large, {"prices": vec![9; 30]} => {"prices": vec![(9, 0, "a"); 30]};
+    table! { Old edits New:
+        {"price": 10, "discount": 0}, {"price": 5} => {"price": 5};
+        {"price": 10, "discount": 2}, {"price": 5} => "does not show";
     }
 }
 
@@ -96,8 +92,11 @@ fn an_old_app_changes_only_the_nested_values_that_it_edits() {
 
     table! { Euros edits Cents:
         {"lines": [[1, 50, 1], [2, 1_020, 1], [3, 1_030, 1], [4, 1_040, 1]], "fees": {"1": 50, "2": 250, "3": 350}},
-        {"lines": [[4, 10, 2], [3, 11, 1]], "fees": {"2": 2, "4": 4}}
-        => {"lines": [[1, 50, 1], [4, 1_040, 2], [3, 1_100, 1]], "fees": {"1": 50, "2": 250, "4": 400}};
+        {"lines": [[4, 10, 2], [3, 11, 1]], "fees": {"2": 2, "3": 4, "4": 4}}
+        => {"lines": [[1, 50, 1], [4, 1_040, 2], [3, 1_100, 1]], "fees": {"1": 50, "2": 250, "3": 400, "4": 400}};
+
+        {"lines": [], "fees": {"2": 250, "3": 350}}, {"fees": {"2": 2}}         => {"fees": {"2": 250}};
+        {"lines": [], "fees": {"2": 250, "3": 350}}, {"fees": {"2": 2, "4": 3}} => "`fees`";
     }
 }
 
@@ -131,6 +130,6 @@ fn a_renamed_key_drops_no_hidden_element() {
 
     table! { Old edits New:
         {"lists": {"a": [1, -1]}}, {"lists": {"b": [1]}} => "`lists`";
-        {"lists": {"a": [1, -1]}}, {"lists": {"b": [5]}} => {"lists": {"b": [5]}};
+        {"lists": {"a": [1, -1]}}, {"lists": {"b": [5]}} => "`lists`";
     }
 }
