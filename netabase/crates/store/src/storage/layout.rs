@@ -42,7 +42,7 @@ use std::sync::LazyLock;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::change::ChangePosition;
-use crate::schema::{IndexId, RecordId};
+use crate::schema::{IndexId, RecordId, codec};
 
 /// The tree of sled, or the keyspace of fjall. It holds all rows, so a flush writes one sorted sequence to one tree.
 pub(super) const ROWS_TABLE: &str = "netabase-rows";
@@ -114,9 +114,20 @@ pub fn later_write_key(record: RecordId, key: &[u8]) -> Bytes {
     joined(&[SPACE_LATER_WRITE], &[&record.0.to_be_bytes(), key])
 }
 
-/// Returns the value that a timestamp row has after its timestamp, its sequence, its generation and a flag.
+/// It precedes the field times in a timestamp row. No time of a generation begins with it.
+pub const TIMES_MARK: u8 = 0xff;
+
+/// Returns the field times that a timestamp row has after its timestamp and its sequence, and the rest of the row.
+pub fn split_field_times(row: &[u8]) -> Option<(Option<&[u8]>, &[u8])> {
+    let rest = row.get(16 + 8..)?;
+    let Some(mut marked) = rest.strip_prefix(&[TIMES_MARK]) else { return Some((None, rest)) };
+    let length: usize = codec::decode_from(&mut marked).ok()?;
+    marked.split_at_checked(length).map(|(times, rest)| (Some(times), rest))
+}
+
+/// Returns the value that a timestamp row has after its field times, its generation and a flag.
 pub(super) fn written_value(row: &[u8]) -> Option<&[u8]> {
-    row.get(16 + 8 + 16 + 1..)
+    split_field_times(row)?.1.get(16 + 1..)
 }
 
 /// Returns the value of a record row: the round of the write and the encoded record.

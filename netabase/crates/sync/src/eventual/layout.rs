@@ -52,7 +52,7 @@ use super::row::{Content, Contribution, CurrentWrite, HybridTime, Row, Timestamp
 use super::scopes::ScopeId;
 use crate::command::{Applied, CallHashes, RequestId, Write};
 use crate::schema::{Catalog, RecordId, codec};
-use crate::storage::layout::{SPACE_LATER_WRITE, SPACE_RECORD, SPACE_TIMESTAMP};
+use crate::storage::layout::{SPACE_LATER_WRITE, SPACE_RECORD, SPACE_TIMESTAMP, TIMES_MARK, split_field_times};
 pub(super) use crate::storage::layout::{later_write_key, timestamp_key};
 
 const SPACE_WRITE: u8 = 0x0a;
@@ -91,9 +91,6 @@ pub(super) fn split_timestamp_key(row_key: &Bytes) -> Option<(RecordId, Bytes)> 
     Some((RecordId(u32::from_be_bytes(*record)), row_key.slice(5..)))
 }
 
-/// No time of a generation begins with this byte.
-const TIMES_MARK: u8 = 0xff;
-
 pub(super) fn timestamp_value(write: &CurrentWrite) -> Bytes {
     let mut row = BytesMut::with_capacity(26);
     put_timestamp(&mut row, write.timestamp);
@@ -114,13 +111,9 @@ pub(super) fn timestamp_value(write: &CurrentWrite) -> Bytes {
 /// Returns the write. Its value shares the row's memory.
 pub(super) fn split_timestamp_value(row: &Bytes) -> Option<CurrentWrite> {
     let (timestamp, rest) = split_timestamp(row)?;
-    let (sequence, mut rest) = split_number(rest)?;
-    let mut encoded_times = None;
-    if let [TIMES_MARK, marked @ ..] = rest {
-        rest = marked;
-        let length: usize = codec::decode_from(&mut rest).ok()?;
-        encoded_times = Some(row.slice_ref(rest.split_off(..length)?));
-    }
+    let (sequence, _) = split_number(rest)?;
+    let (times, rest) = split_field_times(row)?;
+    let encoded_times = times.map(|times| row.slice_ref(times));
 
     let write = CurrentWrite { timestamp, sequence, generation: None, original: None, author: None, encoded_times };
     if rest.is_empty() {
