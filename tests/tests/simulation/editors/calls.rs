@@ -92,11 +92,13 @@ fn edits_of_others_have_their_true_positions_and_no_undo_reaches_them() {
             let others =
                 |note: &mut Note| [(5, "-"), (1, "a")].into_iter().for_each(|(at, text)| note.body.insert(at, text));
             cluster.node(0).update_record::<Note>(KEY, others).await?;
-            let expected = [(1, "a"), (5, "-")].map(|(at, text)| TextEdit { range: at..at, text: text.into() });
-            assert!(matches!(editor.changed().await?, TextEvent::Edited(edits) if edits == expected), "{kind:?}");
+            for (at, text) in [(1, "a"), (6, "-")] {
+                let expected = [TextEdit { range: at..at, text: text.into() }];
+                assert!(matches!(editor.changed().await?, TextEvent::Edited(edits) if edits == expected), "{kind:?}");
+            }
             assert_eq!((editor.text(), editor.selection()), ("aaaaab-b", 3..4));
 
-            assert_eq!(editor.undo()?.len(), 2);
+            assert_eq!(editor.undo()?, [TextEdit { range: 5..8, text: "-".into() }]);
             assert_eq!(editor.undo()?, []);
             editor.saved().await?;
             assert_eq!(body(&db).await?.as_deref(), Some("aaaaa-"));

@@ -119,8 +119,14 @@ impl Draft {
         for done in steps {
             self.done = done;
             let edits = self.edits(|state| state.is_shown(before), |state| state.is_shown(done));
-            if !edits.is_empty() {
-                return edits;
+            if let Some((first, last)) = edits.first().zip(edits.last()) {
+                // One edit covers all places, so that an app cannot apply them in a wrong order.
+                let range = first.range.start..last.range.end;
+                let inserted: usize = edits.iter().map(|edit| edit.text.len()).sum();
+                let removed: usize = edits.iter().map(|edit| edit.range.len()).sum();
+                let shown = self.pieces.iter().filter(|piece| piece.state.is_shown(done));
+                let shown = String::from_iter(shown.map(|piece| piece.text.as_str()));
+                return vec![Edit { text: shown[range.start..range.end + inserted - removed].to_owned(), range }];
             }
         }
         Vec::new()
@@ -207,11 +213,19 @@ impl Draft {
         self.compact();
     }
 
-    /// Returns the edits of others in the shown text, which has them from now on.
+    /// Returns the edit of others at the first place that has one. The shown text has it from now on.
     pub fn take_news(&mut self) -> Vec<Edit> {
-        let edits = self.edits(|state| state.is_shown(self.done), |state| state.is_to_save(self.done));
+        let done = self.done;
+        let is_news = |piece: &Piece| piece.state.is_shown(done) != piece.state.is_to_save(done);
+        let stays = |piece: &Piece| piece.state.is_shown(done) && piece.state.is_to_save(done);
+        let start = self.pieces.iter().take_while(|piece| !is_news(piece)).count();
+        let end = start + self.pieces[start..].iter().take_while(|piece| !stays(piece)).count();
+        let later = self.pieces.split_off(end);
+
+        let edits = self.edits(|state| state.is_shown(done), |state| state.is_to_save(done));
         self.pieces.retain(|piece| piece.state.news != News::Removed);
         self.pieces.iter_mut().for_each(|piece| piece.state.news = News::None);
+        self.pieces.extend(later);
         edits
     }
 

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// Replaces a range of a text.
 ///
-/// The edits in a list are in ascending order, and all their ranges are those of the old text. So apply the last one first.
+/// The edits in a list are in ascending order, and all their ranges are those of the old text. An editor returns at most one at a time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Edit {
     /// The bytes to remove. For an insertion, it is empty.
