@@ -124,7 +124,7 @@ impl<'v> Edit<'v> {
         }
 
         // If `into` puts a `HashSet` into a list, the order differs each time, but not after `From`.
-        let read = self.read_back(&plain).map(Outline::with_sorted_maps);
+        let read = self.read_back(&plain).filter(|_| self.writer < self.version).map(Outline::with_sorted_maps);
         read.is_some_and(|read| read.is_mix_of(&self.ours.clone().with_sorted_maps(), &self.ours_read_back))
     }
 }
