@@ -1,6 +1,5 @@
 //! The metrics, the spans, the health probes, and the parts of the console that need no browser.
 
-use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
@@ -8,7 +7,7 @@ use std::time::{Duration, Instant};
 use netabase::console::Console;
 use netabase::prelude::*;
 use netabase::testing::Cluster;
-use netabase_tests::{deploy, impl_from, plain, scoped, wait_until};
+use netabase_tests::wait_until;
 use prometheus_client::registry::Registry;
 use serde::{Deserialize, Serialize};
 use tracing_subscriber::fmt::format::FmtSpan;

@@ -350,6 +350,7 @@ async fn a_step_runs_once_whatever_it_is_called() -> Result<()> {
     let directory = tempfile::tempdir().or_abort()?;
     let start = |steps| Netabase::<Old>::start().data_dir(directory.path().join("node")).migrations(steps);
     let node = start(Migrations::new()).await?;
+    node.put_records([User { id: 1 }, User { id: 2 }]).await?;
     node.put_records(old_tasks()).await?;
     node.shutdown().await?;
     let store = old_store()?;

@@ -1,4 +1,4 @@
-//! Two users keep checklists on four devices for a year, in an app that follows the guide for offline edits.
+//! Two users keep checklists on four devices for a year, in an app that was written from the signatures of the API alone.
 //!
 //! Devices go offline for weeks and lose power, the app gets an update, and the server is restored from a backup. Each word names the
 //! line into which it was typed. At the end it must be there once and whole, unless a user has deleted it, or the trash was emptied

@@ -47,8 +47,9 @@ async fn the_api_moves_and_the_console_restores() -> Result {
         let page = send(&site.address, "GET /db/trash?type=post", &[&cookie], "").await?.text().await?;
         assert!(page.contains("Hello") && page.contains("Restore"), "{page}");
         let restore = format!("POST /db/trash?type=post&key=%5B%227%22,{to}%5D");
+        let origin = format!("origin: http://{}", site.address);
         for _click in 0..2 {
-            assert_eq!(send(&site.address, &restore, &[&cookie], "").await?.status, 303);
+            assert_eq!(send(&site.address, &restore, &[&cookie, &origin], "").await?.status, 303);
         }
         assert_eq!(stored(&cluster).await?, [(to, "Hello".into())]);
     }
