@@ -83,7 +83,9 @@ fn stored_labels_stay_valid() {
     editor.save(&mut member, 1, &[Edit { range: 0..0, text: "ab".into() }], 0);
 
     let stored = member.contributions().remove(&1).expect("it has saved").encode().expect("it is valid");
-    assert_eq!(stored[..], [0]);
+    let text = [1, 1, 0, 2, 2, b'a', b'b', 0, 0, 0, 0, 0, 0];
+    let label = [1, 253, 111, 50, 135, 205, 19, 215, 225, 215, 253, 255, 255, 255, 255, 255, 255, 255, 255, 1, 0, 0, 2];
+    assert_eq!(stored, [&text[..], &label].concat());
 }
 
 struct Typist {
