@@ -130,7 +130,7 @@ pub(super) struct Saver {
     polls_until: time::Instant,
     /// The last save if its outcome is unknown, and how often it was.
     in_doubt: Option<(DraftSave, u8)>,
-    /// After a save at several places, only a read shows their order in a text that others have replaced.
+    /// After a save, only a read shows the place of its keys among those that others have typed or deleted.
     must_read: bool,
 }
 
@@ -202,7 +202,7 @@ impl Saver {
         match saved {
             Ok(deleted) => {
                 state.draft.end_save(&deleted);
-                self.must_read = save.edits.len() > 1;
+                self.must_read = !save.edits.is_empty();
             }
             Err(error) if error.may_have_happened() => {
                 self.in_doubt = Some((save, doubts.saturating_add(1)));

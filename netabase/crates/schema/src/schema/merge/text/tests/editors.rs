@@ -116,7 +116,7 @@ impl Typist {
         let first = store(node, writer, &self.stored.anchor(&edits, None).expect("the edits fit"));
         self.stored.on_saved(&edits, first);
         self.draft.end_save(&[]);
-        self.must_read = edits.len() > 1;
+        self.must_read = !edits.is_empty();
     }
 
     fn read(&mut self, node: &mut Replica) {
