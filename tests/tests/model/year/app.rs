@@ -44,12 +44,6 @@ pub(super) enum App {
     New(Netabase<Note>),
 }
 
-impl From<Note> for OldNote {
-    fn from(note: Note) -> Self {
-        Self { team: note.team, id: note.id, title: note.title, body: note.body }
-    }
-}
-
 /// Runs `$body` on either variant, with `$db` as the handle and `$record` as its record type.
 macro_rules! on_both {
     ($app:expr, |$db:ident| $body:expr) => {
@@ -77,7 +71,7 @@ impl App {
     pub(super) async fn notes(&self) -> Result<Vec<OldNote>> {
         on_both!(self, |db, R| {
             let notes = db.query(R::all()).await?;
-            Ok(notes.into_iter().map(OldNote::from).collect())
+            Ok(notes.into_iter().map(|R { team, id, title, body, .. }| OldNote { team, id, title, body }).collect())
         })
     }
 
@@ -85,7 +79,8 @@ impl App {
     pub(super) async fn trash(&self) -> Result<Vec<OldNote>> {
         on_both!(self, |db, R| {
             let trash = db.trash(R::all()).await?;
-            Ok(trash.iter().map(|removed| OldNote::from(removed.record().clone())).collect())
+            let notes = trash.iter().map(|removed| removed.record().clone());
+            Ok(notes.map(|R { team, id, title, body, .. }| OldNote { team, id, title, body }).collect())
         })
     }
 
