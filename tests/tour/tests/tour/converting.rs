@@ -201,7 +201,6 @@ fn an_old_full_copy_edits_a_newer_record_and_keeps_its_new_field() {
     });
 }
 
-/// The warning about a new field in the values of a map advises an `id`.
 #[test]
 fn a_value_with_an_id_keeps_its_new_field_when_an_old_app_renames_its_key() {
     plain! {

@@ -12,7 +12,7 @@
 //! | --- | --- |
 //! | is not edited | the stored one |
 //! | hides nothing, or is a single value | the edited one |
-//! | is a struct, a tuple or a map | that of each field or key |
+//! | is a struct, a tuple or a map | that of each field or key. A value with an `id` may get a new key |
 //! | is a list whose elements have an `id` | that of each `id` |
 //! | is another list | the stored elements that hide values, if the edit has left them as they were |
 //! | is anything else | a conflict |
@@ -282,9 +282,14 @@ impl Run<'_> {
         let [in_edited, in_read, in_stored] =
             [edited, read, stored].map(|entries| BTreeMap::from_iter(entries.iter().map(|(key, value)| (key, value))));
 
+        let mut renames = self.renames(edited, read);
+        renames.retain(|key, old_key| !in_stored.contains_key(key) && in_stored.contains_key(old_key));
+        let old_keys = BTreeSet::from_iter(renames.values().copied());
+
         let mut merged = Vec::new();
         for (key, value) in edited {
-            let value = match (in_read.get(key), in_stored.get(key)) {
+            let old_key = renames.get(key).copied().unwrap_or(key);
+            let value = match (in_read.get(old_key), in_stored.get(old_key)) {
                 (Some(read), Some(stored)) => self.part(value, read, stored),
                 (Some(read), None) if *read == value => continue,
                 (None, Some(stored)) if *stored != value && !is_single_value(stored) => return None,
@@ -297,7 +302,7 @@ impl Run<'_> {
         for (key, value) in stored.iter().filter(|(key, _)| !in_edited.contains_key(key)) {
             match in_read.get(key) {
                 None => merged.push((key.clone(), value.clone())),
-                Some(read) if !hides_values(value, read) => {}
+                Some(read) if old_keys.contains(key) || !hides_values(value, read) => {}
                 Some(read) if self.id(read).is_some() => self.removed.push((self.path.clone(), (*read).clone())),
                 // The writer may have renamed the key, or moved the value.
                 Some(_) if has_new_key || !is_single_value(value) => return None,
@@ -305,6 +310,19 @@ impl Run<'_> {
             }
         }
         Some(merged)
+    }
+
+    /// Returns the old key for each new one whose value has kept an `id` of its own.
+    fn renames<'o>(&self, edited: &'o [Entry], read: &'o [Entry]) -> BTreeMap<&'o Outline, &'o Outline> {
+        let keys_by_id = |entries: &'o [Entry]| {
+            let keys = BTreeMap::from_iter(entries.iter().filter_map(|(key, value)| Some((self.id(value)?, key))));
+            (keys.len() == entries.len()).then_some(keys)
+        };
+        let Some((new_keys, old_keys)) = keys_by_id(edited).zip(keys_by_id(read)) else { return BTreeMap::new() };
+
+        let [edited, read] = [&new_keys, &old_keys].map(|keys| BTreeSet::from_iter(keys.values().copied()));
+        let pairs = new_keys.iter().filter_map(|(id, key)| Some((*key, *old_keys.get(id)?)));
+        pairs.filter(|(key, old_key)| !read.contains(key) && !edited.contains(old_key)).collect()
     }
 }
 
